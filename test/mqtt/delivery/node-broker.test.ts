@@ -1,6 +1,7 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import type { QoS } from '../../../src/base/message.ts'
 import { giveUp, NodeBroker, type NodeLimits } from '../../../src/mqtt/delivery/node-broker.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
@@ -25,6 +26,8 @@ function setup(limits = LIMITS) {
     ms: 0,
     /** QoS of the messages of each batch. */
     batches: [] as string[],
+    /** What the last batch was written into. */
+    memory: null as WeakRef<ArrayBufferLike> | null,
     drops: [] as string[],
     pendings: 0,
     waits: 0,
@@ -41,6 +44,7 @@ function setup(limits = LIMITS) {
         }
         giveUp(batch, note, () => false)
         link.batches.push(text)
+        link.memory = new WeakRef(batch.buffer)
         link.buffered += batch.length
         return 'accepted'
       },
@@ -198,26 +202,19 @@ test('packets go as they are, and are counted one by one where they are dropped'
 })
 
 test('nodes that are gone take no memory for batches, and may come back', async () => {
-  const brokers = Array.from({ length: 500 }, () => {
-    const { broker, send } = setup({ ...LIMITS, batchBytes: 60_000 })
-    return { broker, send }
-  })
-  collectGarbage()
-  const before = process.memoryUsage().arrayBuffers
-  for (const { broker, send } of brokers) {
-    broker.joined()
-    expect(send(1)).toBe('accepted')
-    broker.flush()
-  }
-  expect(process.memoryUsage().arrayBuffers - before).toBeGreaterThan(20e6)
-  for (const { broker } of brokers) broker.gone()
-  // What is collected is given back by a thread of its own.
-  const isGiven = () => {
+  const { link, broker, send } = setup()
+  const heldBytes = async () => {
+    // A weak reference holds on until the end of the turn that used it.
+    await nextTurn()
     collectGarbage()
-    return process.memoryUsage().arrayBuffers - before < 2e6
+    return link.memory?.deref()?.byteLength ?? 0
   }
-  await vi.waitUntil(isGiven, { timeout: 30_000 })
-  const { broker, send } = brokers[0]!
+  broker.joined()
+  expect(send(1)).toBe('accepted')
+  broker.flush()
+  expect(await heldBytes()).toBe(LIMITS.batchBytes)
+  broker.gone()
+  expect(await heldBytes()).toBe(0)
   broker.joined()
   expect([send(1), send(0)]).toEqual(['accepted', 'accepted'])
 })
