@@ -75,10 +75,9 @@ export class Flock {
   async spread(run: string): Promise<void> {
     for (const name of [`${run}s16`, `${run}s24`]) {
       await this.#split('inbox', INBOX(name))
-      for (const service of ['dist', 'retain']) {
-        const topic = `bench/${run}/${name === `${run}s16` ? '000085' : '000170'}`
-        await this.#split(service, Buffer.from(`default\0${topic}\0`).toString('hex'))
-      }
+      const topic = `bench/${run}/${name === `${run}s16` ? '000085' : '000170'}`
+      await this.#split('dist', Buffer.from(`default\0${topic}\0`).toString('hex'))
+      await this.#split('retain', Buffer.from(`default/${topic}/`.replaceAll('/', '\x01')).toString('hex'))
     }
     for (const service of SERVICES) {
       const ranges = (await this.ranges()).filter((range) => range.service === service)
