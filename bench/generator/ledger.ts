@@ -1,13 +1,12 @@
 /** What a phase cost the broker's disk: fdatasyncs from its /metrics page, bytes from /proc/<pid>/io (proc(5)). */
 import { readFileSync } from 'node:fs'
+import { getText } from '../http.ts'
 import type { Target } from '../spec.ts'
 
 interface Reading {
   syncs: number | null
   written: number | null
 }
-
-const answerTimeoutMs = 10_000
 
 export class Ledger {
   readonly #target: Target
@@ -46,12 +45,7 @@ export class Ledger {
 /** The broker's Prometheus page; null where it has none or does not answer. */
 export async function readMetrics({ host, apiPort }: Target): Promise<string | null> {
   if (apiPort === 0) return null
-  try {
-    const page = await fetch(`http://${host}:${apiPort}/metrics`, { signal: AbortSignal.timeout(answerTimeoutMs) })
-    return await page.text()
-  } catch {
-    return null
-  }
+  return await getText(`http://${host}:${apiPort}/metrics`).catch(() => null)
 }
 
 /** Value of a metric, the sum over its labels; null where the page has none. */

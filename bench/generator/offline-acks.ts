@@ -21,13 +21,15 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   const disk = probeDisk(context.target.folder)
   const flow = createAckedPublishers(context)
   await openAll(flow.publishers)
+  const ledger = new Ledger(context.target)
+  // The first reading loads code on both sides: that belongs to the warm-up.
+  await ledger.open()
   flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
   if (spec.rate > 0) runSchedule(flow, schedule)
   else for (const publisher of flow.publishers) publisher.pump()
   const stopProgress = meter.progress(context.report)
   await sleep(spec.warmup * 1000)
-  const ledger = new Ledger(context.target)
   await ledger.open()
   meter.open()
   await sleep(spec.seconds * 1000)
