@@ -21,7 +21,7 @@ import {
   stateKey,
 } from './raft-schema.ts'
 
-/** Entries of others are read back from the disk; these many bytes of the newest ones need not be. */
+/** Of entries that wait in memory to be applied; older ones are read back from the disk. */
 const CACHE_BYTES_MAX = 4 * 1024 * 1024
 
 interface TermRun {
@@ -41,6 +41,7 @@ interface TermRun {
 export class RangeLog implements LogStorage {
   readonly #engine: Engine
   readonly #range: string
+  readonly #stateKey: Uint8Array
   /** Everything up to here was compacted away. */
   #compacted: { index: number; term: number }
   #lastIndex: number
@@ -54,12 +55,13 @@ export class RangeLog implements LogStorage {
   /** Entries of the view up to here are not on disk, nor will be: see {@link settle}. */
   #settled = { index: 0, term: 0 }
   #state: HardState
-  /** Where others may need entries again soon, they are kept in memory; else until they were read once, to be applied. */
+  /** Where others may need entries, they are kept in memory until their effects have landed; else until they were read once. */
   cached = false
 
   private constructor(engine: Engine, range: string, compacted: { index: number; term: number }, state: HardState) {
     this.#engine = engine
     this.#range = range
+    this.#stateKey = stateKey(range)
     this.#compacted = compacted
     this.#lastIndex = compacted.index
     this.#terms = [{ from: compacted.index, term: compacted.term }]
@@ -152,8 +154,12 @@ export class RangeLog implements LogStorage {
     return writes
   }
 
-  /** What was settled up to `index` has landed, and was read by who applies it: it leaves the view too. */
+  /**
+   * The effects of entries up to `index` have landed. They leave the memory, where each holds on to all that came in one frame with
+   * it; those that were settled leave the view too.
+   */
   landed(index: number): void {
+    if (this.cached) this.#forgetUpTo(index)
     const to = Math.min(index, this.#settled.index)
     const count = to - this.#compacted.index
     if (count <= 0) return
@@ -249,6 +255,10 @@ export class RangeLog implements LogStorage {
   #compactedTo(index: number): void {
     this.#compacted = { index, term: this.term(index)! }
     while (this.#terms.length > 1 && this.#terms[1]!.from <= index) this.#terms.shift()
+    this.#forgetUpTo(index)
+  }
+
+  #forgetUpTo(index: number): void {
     let gone = 0
     while (gone < this.#cache.length && this.#cache[gone]!.index <= index) gone++
     this.#forget(gone)
@@ -296,7 +306,7 @@ export class RangeLog implements LogStorage {
   #stateWrite(): Write {
     const compacted = this.#settled.index > this.#compacted.index ? this.#settled : this.#compacted
     const value = encodeState({ hardState: this.#state, compacted })
-    return { type: 'put', key: stateKey(this.#range), value }
+    return { type: 'put', key: this.#stateKey, value }
   }
 }
 

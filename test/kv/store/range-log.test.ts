@@ -146,3 +146,13 @@ test('an entry that nobody but this replica needs is read from memory, once', ()
   expect(shown(log.entries(2, 5, 1_000))).toEqual(['2/1 2', '3/1 3', '4/1 4'])
   expect(cursors).toHaveBeenCalledTimes(1)
 })
+
+test('entries whose effects have landed hold on to their frames no more, and are still there for others', () => {
+  const { log, append } = setup(true)
+  const frame = bytes('23')
+  append({ ...entry(2, 1), data: frame.subarray(0, 1) }, { ...entry(3, 1), data: frame.subarray(1) })
+  log.landed(2)
+  const isInFrame = (index: number) => log.entries(index, index + 1, 1_000)[0]!.data.buffer === frame.buffer
+  expect([isInFrame(2), isInFrame(3)]).toEqual([false, true])
+  expect(shown(log.entries(2, 4, 1_000))).toEqual(['2/1 2', '3/1 3'])
+})
