@@ -204,14 +204,14 @@ const NOISE = randomBytes(1 << 20)
 
 function noiseOf(number: number, bytes: number): Uint8Array {
   const at = Math.imul(number, 0x9e3779b1) & (NOISE.length / 2 - 1)
-  return new Uint8Array(NOISE.subarray(at, at + bytes))
+  return new Uint8Array(NOISE.buffer, NOISE.byteOffset + at, bytes)
 }
 
 /** Numbers in a row go to all parts. */
 function keyOf(number: number): Uint8Array {
-  const key = new Uint8Array(KEY_BYTES)
+  const key = Buffer.allocUnsafe(KEY_BYTES).fill(0)
   key[0] = Math.imul(number, 0x9e3779b1) >>> 24
-  new DataView(key.buffer).setUint32(4, number)
+  key.writeUInt32BE(number, 4)
   return key
 }
 

@@ -1,4 +1,5 @@
 import { NO_BYTES, type QoS } from '../../base/message.ts'
+import { shortLived } from '../../base/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../contract.ts'
 import { asBuffer, damaged, Reading, Writer } from './wire.ts'
@@ -167,7 +168,7 @@ export function encodeTally(tally: Tally): Uint8Array {
   tallyView.setFloat64(82, tally.trim)
   tallyView.setFloat64(90, tally.publishers)
   tallyView.setUint32(98, 0)
-  return tallyBytes.slice()
+  return shortLived.copy(tallyBytes)
 }
 
 export function decodeTally(bytes: Uint8Array): Tally {

@@ -27,7 +27,7 @@ export class FrameBytes {
 
   /** An integer in [0, 2^53): seven bits a byte, the lowest first. */
   varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, `A frame holds no ${value}`)
+    assert(Number.isSafeInteger(value) && value >= 0, 'A frame holds whole numbers from 0 on')
     this.#reserve(VARINT_BYTES_MAX)
     let rest = value
     while (rest >= 128) {

@@ -16,9 +16,10 @@ import {
 import { FrontReader } from './front-reader.ts'
 import { hashWrites, joinHashes } from './hash.ts'
 import { applyMerge, encodeMergeState, type MergeState, NO_MERGE } from './merge.ts'
+import type { Outcome } from './outcome.ts'
 import { Overlay } from './overlay.ts'
 import { type AppliedState, appliedKey, descriptorKey, encodeApplied, encodeDescriptor, mergeKey } from './schema.ts'
-import { type AnswerCodec, type LOST, STREAM_LIMITS, type StreamLimits, Streams } from './streams.ts'
+import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './streams.ts'
 
 export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
@@ -33,36 +34,6 @@ export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   merge?: MergeState
 }
 
-/** What became of one run of an entry. */
-export interface RunOutcome<Response> {
-  error: BrokerError | null
-  /** One for each command. */
-  responses: readonly (Response | typeof LOST)[]
-}
-
-/** All effects of one entry, for the host to perform in the order of the fields. */
-export interface Outcome<Response, Effect> {
-  index: number
-  nowMs: number
-  /** As of this entry: when it is shown, others may have changed it. */
-  descriptor: RangeDescriptor
-  /** To the service's family and to `meta`, in one batch. */
-  writes: readonly Write[]
-  metaWrites: Write[]
-  /** For the observer, once the writes are readable. */
-  effects: readonly Effect[]
-  /** One for each run, in order: answered last. */
-  runs: RunOutcome<Response>[]
-  /** Why an entry that carries no commands changed nothing. */
-  error: BrokerError | null
-  /** The child, where the entry was a split. */
-  child: RangeChild | null
-  /** Its part in a merge, where the entry has changed that. */
-  merge: MergeState | null
-  /** The right range, where the entry was a merge's commit. */
-  merged: RangeDescriptor | null
-}
-
 /** The right range of a merge, on this store: all of its log up to the entry that froze it is applied, and has landed. */
 export interface FrozenRange {
   readonly applied: AppliedState
@@ -72,12 +43,6 @@ export interface FrozenRange {
 /** What is proposed, before it has a head. */
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
-
-export interface RangeChild {
-  descriptor: RangeDescriptor
-  applied: AppliedState
-  streams: Streams
-}
 
 /** Index of the state that a range begins with: there is no entry before the next one. */
 export const FIRST_INDEX = 1
@@ -326,8 +291,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #mutate(entry: CommandsEntry<Command>, nowMs: number): Outcome<Response, Effect> {
-    const metaWrites: Write[] = []
-    const outcome: Outcome<Response, Effect> = { ...this.#refused([], null), metaWrites }
+    const outcome = this.#refused([], null)
+    const { metaWrites } = outcome
     const admissions = entry.runs.map((run) =>
       run.stream === '' ? { repeated: 0, error: null } : this.streams.admit(run, nowMs, metaWrites),
     )
@@ -391,8 +356,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
       const message = `Cannot merge range "${before.id}" with another one: ${next}`
       return this.#advance(this.#refused([], new BrokerError('CONFLICT', message)), nowMs)
     }
-    const metaWrites: Write[] = []
-    const outcome: Outcome<Response, Effect> = { ...this.#refused([], null), metaWrites }
+    const outcome = this.#refused([], null)
+    const { metaWrites } = outcome
     if (entry.type === 'merge-commit') {
       const reader = new BoundedReader(this.#overlay, next.descriptor)
       outcome.writes = this.#coprocessor.merge?.(reader, next.descriptor, entry.right) ?? []
@@ -463,8 +428,19 @@ export class Range<Command, Response, Query, Answer, Effect> {
   #refused(runs: readonly Run[], error: BrokerError | null): Outcome<Response, Effect> {
     const { index, nowMs } = this.#applied
     const answers = runs.map(() => ({ error, responses: [] }))
-    const none = { writes: [], metaWrites: [], effects: [], child: null, merge: null, merged: null }
-    return { index, nowMs, descriptor: this.#descriptor, ...none, runs: answers, error }
+    return {
+      index,
+      nowMs,
+      descriptor: this.#descriptor,
+      writes: [],
+      metaWrites: [],
+      effects: [],
+      child: null,
+      merge: null,
+      merged: null,
+      runs: answers,
+      error,
+    }
   }
 
   #head(nowMs: number) {

@@ -1,6 +1,6 @@
 import type { RangeDescriptor, Replica, ServiceName } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
-import { ByteReader, ByteWriter } from './wire.ts'
+import { ByteReader, ByteWriter, numberedKey } from './wire.ts'
 
 /**
  * A range's own records, in family `meta`:
@@ -48,11 +48,7 @@ export function markKey(service: string, range: string, stream: string): Uint8Ar
 }
 
 export function answersKey(service: string, range: string, stream: string, first: number): Uint8Array {
-  const head = encoder.encode(`${service}\0${range}\0w${stream}\0`)
-  const key = new Uint8Array(head.length + 8)
-  key.set(head)
-  new DataView(key.buffer).setBigUint64(head.length, BigInt(first))
-  return key
+  return numberedKey(Buffer.from(`${service}\0${range}\0w${stream}\0`), first)
 }
 
 /** What stands behind the prefix of a key: its kind and the rest. */

@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import { shortLived } from '../../base/slab.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -6,13 +7,13 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
 /** Of a text whose length is one byte. */
 const LOOP_LENGTH_MAX = 48
 
-/** Builds the bytes of entries and of the range's own records. Grows by doubling. */
+/** Builds the bytes of entries and of the range's own records. Grows by doubling. They are {@link shortLived}. */
 export class ByteWriter {
   #bytes: Uint8Array
   #length = 0
 
   constructor(capacity = 128) {
-    this.#bytes = new Uint8Array(capacity)
+    this.#bytes = shortLived.allocate(capacity)
   }
 
   u8(value: number): void {
@@ -65,10 +66,18 @@ export class ByteWriter {
 
   #reserve(length: number): void {
     if (this.#length + length <= this.#bytes.length) return
-    const grown = new Uint8Array(Math.max(this.#bytes.length * 2, this.#length + length))
+    const grown = shortLived.allocate(Math.max(this.#bytes.length * 2, this.#length + length))
     grown.set(this.#bytes)
     this.#bytes = grown
   }
+}
+
+/** `prefix`, then a number below 2^53 as u64 BE, so that such keys sort by it. It is {@link shortLived}. */
+export function numberedKey(prefix: Uint8Array, number: number): Uint8Array {
+  const key = shortLived.allocate(prefix.length + 8)
+  key.set(prefix)
+  for (let at = key.length - 1, rest = number; rest > 0; at--, rest = Math.floor(rest / 256)) key[at] = rest % 256
+  return key
 }
 
 /** The reverse of {@link ByteWriter}; damaged bytes give a BrokerError. Views, no copies. */

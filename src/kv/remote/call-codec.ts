@@ -73,7 +73,8 @@ export function decodeBatch<Command>(
   const bytes = cursor.varint()
   const count = cursor.varint()
   if (count > KEYS_MAX) throw cursor.malformed(`it has ${count} keys`)
-  const keys = Array.from({ length: count }, () => cursor.data())
+  const keys: Uint8Array[] = []
+  while (keys.length < count) keys.push(cursor.data())
   const commands = codec.decode(cursor.data())
   if (commands.length !== run.count) throw cursor.malformed('its numbers do not fit its commands')
   const batch = { range, epochVersion, run, keys, commands, bytes, early: receipt > 0, receipt }
@@ -107,12 +108,13 @@ export function decodeRequest<Query>(cursor: FrameCursor, values: AnswerCodec): 
 
 /** Answers of a batch; those that are lost by their place. */
 export function encodeAnswers(responses: readonly unknown[], values: AnswerCodec): Uint8Array {
-  const lost = responses.flatMap((response, i) => (response === LOST ? [i] : []))
+  const lost: number[] = []
+  for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)
   const bytes = new FrameBytes()
   bytes.varint(lost.length)
   for (const at of lost) bytes.varint(at)
   bytes.data(values.encode(lost.length === 0 ? responses : responses.map((each) => (each === LOST ? null : each))))
-  return bytes.take()
+  return bytes.written
 }
 
 export function decodeAnswers<Response>(frame: Uint8Array, values: AnswerCodec): (Response | typeof LOST)[] {

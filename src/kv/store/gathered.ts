@@ -31,8 +31,18 @@ export interface Show {
 }
 
 export function nothingGathered(): Gathered {
-  const writes = { raft: [], meta: [], data: [], families: [], last: [] }
-  return { ...writes, sync: false, urgent: false, ample: false, landings: [], shows: [] }
+  return {
+    raft: [],
+    meta: [],
+    data: [],
+    families: [],
+    last: [],
+    sync: false,
+    urgent: false,
+    ample: false,
+    landings: [],
+    shows: [],
+  }
 }
 
 export function hasWrites({ raft, meta, data, last, landings }: Gathered): boolean {

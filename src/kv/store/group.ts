@@ -171,7 +171,7 @@ export class Group {
   ): void {
     const context = ++this.#contexts
     this.#asked.set(context, asked)
-    this.#raft.step({ ...request, context } as Input)
+    this.#raft.step({ context, ...request } as Input)
   }
 
   /** Somebody is to hear of the commit index alone. */

@@ -2,7 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { BatchAnswer, CommandBatch } from '../client/transport.ts'
 import type { Entry } from '../range/entry.ts'
-import type { Outcome, Range } from '../range/range.ts'
+import type { Outcome } from '../range/outcome.ts'
+import type { Range } from '../range/range.ts'
 import type { Group } from './group.ts'
 import type { StoreLimits } from './limits.ts'
 
@@ -189,9 +190,8 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
       bytes += batch.bytes
     }
     if (taken.length === 0) return null
-    const commands = taken.length === 1 ? taken[0]!.batch.commands : taken.flatMap(({ batch }) => batch.commands)
     const runs = taken.map(({ batch }) => batch.run)
-    const entry = this.#range.propose(runs, commands, Math.max(nowMs, this.#dueMs))
+    const entry = this.#range.propose(runs, commandsOf(taken), Math.max(nowMs, this.#dueMs))
     if (this.#queue.length === 0) this.#dueMs = Number.NEGATIVE_INFINITY
     return { type: 'commands', entry, taken, early: taken.some(({ early }) => early) }
   }
@@ -200,4 +200,12 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     this.#commands -= batch.run.count
     this.#bytes -= batch.bytes
   }
+}
+
+/** By loops: `flatMap` takes 0.15 us for each command. */
+function commandsOf<Command, Response>(taken: readonly Taken<Command, Response>[]): readonly Command[] {
+  if (taken.length === 1) return taken[0]!.batch.commands
+  const commands: Command[] = []
+  for (const { batch } of taken) for (const command of batch.commands) commands.push(command)
+  return commands
 }

@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { ConfigChange, ConfState, Entry, HardState, MemberChange } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
-import { ByteReader, ByteWriter } from '../range/wire.ts'
+import { ByteReader, ByteWriter, numberedKey } from '../range/wire.ts'
 
 /**
  * The log of a range, in family `raft`:
@@ -34,11 +34,7 @@ export function stateKey(range: string): Uint8Array {
 }
 
 export function entryKey(range: string, index: number): Uint8Array {
-  const head = encoder.encode(`${range}\0e`)
-  const key = new Uint8Array(head.length + INDEX_BYTES)
-  key.set(head)
-  new DataView(key.buffer).setBigUint64(head.length, BigInt(index))
-  return key
+  return numberedKey(Buffer.from(`${range}\0e`), index)
 }
 
 /** Null where the key is not an entry's. */

@@ -4,7 +4,8 @@ import type { Engine, Write } from '../engine/engine.ts'
 import type { ConfState } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { decodeMergeState, type MergeState, NO_MERGE } from '../range/merge.ts'
-import { FIRST_INDEX, type RangeChild } from '../range/range.ts'
+import type { RangeChild } from '../range/outcome.ts'
+import { FIRST_INDEX } from '../range/range.ts'
 import {
   afterPrefix,
   answersOf,

@@ -1,5 +1,5 @@
 import type { RangeDescriptor, Reader } from '../range/coprocessor.ts'
-import type { Outcome, RangeChild } from '../range/range.ts'
+import type { Outcome, RangeChild } from '../range/outcome.ts'
 import type { RangeHost } from './host.ts'
 import type { Service } from './service.ts'
 

@@ -25,7 +25,8 @@ export class Traffic {
     this.#until -= count
     if (this.#until > 0 || keys.length === 0) return
     this.#until = COMMANDS_PER_KEY
-    this.#keys[this.#at] = keys[keys.length - 1]!
+    // A copy: it may be a view of all that came with it.
+    this.#keys[this.#at] = new Uint8Array(keys[keys.length - 1]!)
     this.#at = (this.#at + 1) % KEYS_KEPT
   }
 

@@ -105,8 +105,28 @@ describe('the cache of a family', () => {
 
   test('does not hold on to the memory that a value came in', () => {
     const cache = new FamilyCache(10_000)
-    cache.keep(bytes('a'), new Uint8Array(100_000).subarray(0, 10))
-    expect(find(cache, 'a')?.value?.buffer.byteLength).toBe(10)
+    const frame = new Uint8Array(100_000)
+    for (const length of [10, 4_500]) {
+      cache.keep(bytes('a'), frame.subarray(0, length))
+      expect(find(cache, 'a')!.value).toHaveLength(length)
+      expect(find(cache, 'a')!.value!.buffer).not.toBe(frame.buffer)
+    }
+  })
+
+  test('holds no more memory than it may, where what stays was kept among much that was replaced', () => {
+    const cache = new FamilyCache(200_000)
+    const names = Array.from({ length: 100 }, (_, i) => `stays${i}`)
+    cache.keep(bytes('hot'), new Uint8Array(1_000))
+    for (const name of names) {
+      cache.keep(bytes(name), bytes(name))
+      for (let i = 0; i < 20; i++) {
+        cache.begin({ type: 'put', key: bytes('hot'), value: new Uint8Array(1_000) })
+        cache.landed()
+      }
+      for (const each of names) find(cache, each)
+    }
+    const held = new Set(names.map((name) => find(cache, name)!.value!.buffer))
+    expect([...held].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(200_000)
   })
 })
 

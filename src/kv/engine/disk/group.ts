@@ -20,7 +20,7 @@ export class Group {
   used = 0
   readonly batches: Batch[] = []
   /** Bytes of keys and values, by place in FAMILIES. */
-  readonly familyBytes = new Float64Array(FAMILIES.length)
+  readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
   /** Of the last shared value in it; 0 = none. */
   sharedId = 0

@@ -35,7 +35,7 @@ export const NUMBER_KEY = Buffer.from('number')
  * @returns {Buffer} as u64 BE
  */
 export function encodeNumber(number) {
-  const bytes = Buffer.alloc(8)
+  const bytes = Buffer.allocUnsafe(8)
   bytes.writeBigUInt64BE(BigInt(number))
   return bytes
 }

@@ -1,3 +1,4 @@
+import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/slab.ts'
 import { equalKeys, hashOfKey, within } from '../bytes.ts'
 import type { Batch, Family, Write } from '../engine.ts'
 
@@ -16,11 +17,11 @@ const ENTRY_BYTES = 320
 const TOUCHED = 16_384
 /** Entries older than so many deleteRanges are looked up again. */
 const RANGES_MAX = 64
-/** A value that is a smaller part of its memory is copied, so that it does not hold on to the rest. */
+/** A long value that is a smaller part of its memory is copied, so that it does not hold on to the rest. */
 const SPARE_BYTES_MAX = 1024
 
 interface Entry {
-  readonly key: Uint8Array
+  key: Uint8Array
   /** Undefined: there is no such key. */
   value: Uint8Array | undefined
   /** Number of the last deleteRange that it is known to have survived. */
@@ -28,8 +29,6 @@ interface Entry {
   /** A batch that changes it is under way: to what. */
   changing: boolean
   next: Uint8Array | undefined
-  /** As counted. */
-  bytes: number
 }
 
 /** Bounded memory of what was read lately, missing keys too, of all families but the log's. */
@@ -69,7 +68,9 @@ export class FamilyCache {
   readonly #bytesMax: number
   #young = new Map<number, Entry>()
   #old = new Map<number, Entry>()
+  /** All that was kept since the young generation began, also what was replaced: it stays in its slab. */
   #youngBytes = 0
+  readonly #slab = new Slab()
   /** The last deleteRanges; the newest at the end has the number {@link #range}. */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
@@ -134,13 +135,13 @@ export class FamilyCache {
     const certain = this.#changingRanges.length === 0
     for (const entry of this.#changing) {
       if (certain) {
-        entry.value = entry.next === undefined ? undefined : owned(entry.next)
+        entry.value = entry.next && this.#own(entry.next)
         entry.range = this.#range
         entry.changing = false
-        this.#count(entry)
       } else this.#forget(hashOfKey(entry.key), entry)
       entry.next = undefined
     }
+    this.#age()
     this.#changing.length = 0
     this.#changingRanges.length = 0
     this.#turn = this.#turn === 0xffff_ffff ? 1 : this.#turn + 1
@@ -152,34 +153,33 @@ export class FamilyCache {
     const entry = this.#old.get(hash)
     if (entry === undefined || !equalKeys(entry.key, key)) return undefined
     this.#old.delete(hash)
-    entry.bytes = 0
-    this.#young.set(hash, entry)
-    this.#count(entry)
+    this.#enter(hash, entry)
     return entry
   }
 
   #add(hash: number, key: Uint8Array, value: Uint8Array | undefined): void {
-    const known = this.#get(hash, key)
-    const kept = value === undefined ? undefined : owned(value)
-    if (known !== undefined) {
-      known.value = kept
-      known.range = this.#range
-      this.#count(known)
-      return
-    }
     this.#old.delete(hash)
-    const state = { range: this.#range, changing: false, next: undefined, bytes: 0 }
-    const entry: Entry = { key: owned(key), value: kept, ...state }
-    this.#young.set(hash, entry)
-    this.#count(entry)
+    this.#enter(hash, { key, value, range: this.#range, changing: false, next: undefined })
   }
 
-  /** Counts what an entry takes by now; the old generation goes when the young one is full. */
-  #count(entry: Entry): void {
-    const bytes = ENTRY_BYTES + entry.key.length + (entry.value?.length ?? 0)
-    if (bytes <= entry.bytes) return
-    this.#youngBytes += bytes - entry.bytes
-    entry.bytes = bytes
+  /** Into the young generation, with its bytes: else it would hold on to a slab of an older one. */
+  #enter(hash: number, entry: Entry): void {
+    entry.key = this.#own(entry.key)
+    entry.value &&= this.#own(entry.value)
+    this.#youngBytes += ENTRY_BYTES
+    this.#young.set(hash, entry)
+    this.#age()
+  }
+
+  /** Bytes that are counted, and hold on to nothing that is not. */
+  #own(bytes: Uint8Array): Uint8Array {
+    this.#youngBytes += bytes.length
+    const isWhole = bytes.length > SLAB_PART_BYTES_MAX && bytes.buffer.byteLength - bytes.length <= SPARE_BYTES_MAX
+    return isWhole ? bytes : this.#slab.copy(bytes)
+  }
+
+  /** The old generation goes when the young one is full. */
+  #age(): void {
     if (this.#youngBytes < this.#bytesMax / 2) return
     this.#old = this.#young
     this.#young = new Map()
@@ -187,14 +187,7 @@ export class FamilyCache {
   }
 
   #forget(hash: number, entry: Entry): void {
-    if (this.#young.get(hash) === entry) {
-      this.#young.delete(hash)
-      this.#youngBytes -= entry.bytes
-    } else if (this.#old.get(hash) === entry) this.#old.delete(hash)
+    if (this.#young.get(hash) === entry) this.#young.delete(hash)
+    else if (this.#old.get(hash) === entry) this.#old.delete(hash)
   }
-}
-
-/** Bytes that hold on to no more memory than they need. */
-function owned(bytes: Uint8Array): Uint8Array {
-  return bytes.buffer.byteLength - bytes.length > SPARE_BYTES_MAX ? new Uint8Array(bytes) : bytes
 }
