@@ -240,7 +240,8 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
 
   get #underWayMax(): number {
     if (!this.group.sole) return ENTRIES_UNDER_WAY_MAX
-    return this.#proposals.queuedCommands >= AMPLE_COMMANDS ? 2 : 1
+    // Not both in one turn: they would share a batch, and nothing would be applied while it is written.
+    return this.#asking === 0 && this.#proposals.queuedCommands >= AMPLE_COMMANDS ? 2 : 1
   }
 
   /** Why nothing can be asked of this replica; null where it leads, or will at once. */

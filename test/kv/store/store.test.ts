@@ -55,6 +55,21 @@ class HeldEngine extends MemoryEngine {
 }
 
 describe('while a batch of a sole voter is under way', () => {
+  test('of two full entries that wait, the second is applied: they do not share the batch', async () => {
+    const engine = new HeldEngine()
+    const { world, append } = setup({ engine, splits: [] })
+    await world.resolve(append('a', '0'))
+    engine.holds = true
+    let answered = 0
+    for (let n = 0; n < 5_000; n++) void append(`a${n}`, '1').then(() => answered++)
+    for (const expected of [4_096, 5_000]) {
+      await world.run(50)
+      engine.held.shift()!()
+      await world.run(50)
+      expect(answered).toBe(expected)
+    }
+  })
+
   test('a few commands gather; many are applied, land in order, and are answered in order', async () => {
     const engine = new HeldEngine()
     const sizes: number[] = []
