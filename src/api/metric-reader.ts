@@ -2,9 +2,9 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /** Reading for this long, messages come first. */
-const TURN_MS = 4
+const TURN_MS = 1
 
-/** Reads the figures of a node's sources, a few milliseconds a turn: messages go on meanwhile. */
+/** Reads the figures of a node's sources, a millisecond a turn: messages go on meanwhile. */
 export class MetricReader {
   readonly #sources: readonly MetricSource[]
   readonly #log: Logger

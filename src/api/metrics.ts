@@ -1,27 +1,27 @@
-import { collectDefaultMetrics, Registry } from 'prom-client'
+import { Registry } from 'prom-client'
 import type { Histogram, MetricLabels, MetricSink } from '../base/metrics.ts'
 import type { MetricReader } from './metric-reader.ts'
+import { processMetrics } from './process-metrics.ts'
 
 /** Characters of one metric that wait to become bytes. */
-const TEXT_MAX = 8_192
+const TEXT_MAX = 1_024
 
 /**
  * All figures of this node in Prometheus' text format. Nothing is kept between two scrapes: the sources' plain fields
  * are read when somebody asks, so that counting costs hot code one addition. Who asks while another scrape is under way
  * gets the same answer.
  *
- * A thousand tenants are 40,000 lines. They are written here, a few milliseconds a turn; prom-client, which would take
+ * A thousand tenants are 40,000 lines. They are written here, a millisecond a turn; prom-client, which would take
  * all of them in one, gives the figures of the process (bench/micro/scrape.ts).
  */
 export class Exposition {
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE
   readonly #reader: MetricReader
-  readonly #process = new Registry()
+  readonly #process = processMetrics()
   #underWay: Promise<Buffer> | null = null
 
   constructor(reader: MetricReader) {
     this.#reader = reader
-    collectDefaultMetrics({ register: this.#process })
   }
 
   render(): Promise<Buffer> {
