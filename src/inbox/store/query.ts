@@ -97,12 +97,15 @@ function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context
   const heads: InboxHead[] = []
   let last: Buffer | null = null
   let lookedAt = 0
-  const stopped = walk(reader, { start: laterStart(from, context.boundary.start), end }, (start) => {
+  const stopped = walk(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
     if (heads.length >= limit || lookedAt++ >= LOOKED_AT_MAX) return false
     last = start
-    const session = readSession(reader, start)
+    // Mostly these two are its first keys, which the cursor has read already.
+    const isAt = (kind: number) => cursor.key[start.length] === kind
+    const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {
-      heads.push(headOf(start, session, readTally(reader, start)!))
+      const tally = cursor.next() && isAt(KIND_TALLY) ? decodeTally(cursor.value) : readTally(reader, start)!
+      heads.push(headOf(start, session, tally))
     }
     return true
   })

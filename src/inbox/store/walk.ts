@@ -1,12 +1,12 @@
-import type { Bounds } from '../../kv/engine/engine.ts'
+import type { Bounds, Cursor } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { inboxEnd, ownEnd, startOf } from './schema.ts'
 
 /**
  * Goes from inbox to inbox by seeking: what is in their queues is not read. Returns the inbox at which `visit` gave
- * false, null after the last.
+ * false, null after the last. The cursor stands on the inbox's first key, and may be moved.
  */
-export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer) => boolean): Buffer | null {
+export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer, cursor: Cursor) => boolean): Buffer | null {
   const cursor = reader.cursor(bounds)
   try {
     for (let found = cursor.next(); found; ) {
@@ -16,7 +16,7 @@ export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer) => b
         continue
       }
       const own = Buffer.from(start)
-      if (!visit(own)) return own
+      if (!visit(own, cursor)) return own
       found = cursor.seek(inboxEnd(own))
     }
   } finally {
