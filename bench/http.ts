@@ -1,5 +1,4 @@
 import { get, type IncomingMessage } from 'node:http'
-import { text } from 'node:stream/consumers'
 
 const answerTimeoutMs = 10_000
 
@@ -7,11 +6,11 @@ const answerTimeoutMs = 10_000
  * The body of a page, for a process that is timing something. Not by `fetch`: its first call loads a client and compiles a
  * parser, which stops the caller for 100 ms and keeps a core busy for longer.
  */
-export async function getText(url: string): Promise<string> {
+export async function getPage(url: string): Promise<Buffer> {
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {
     get(url, { signal: AbortSignal.timeout(answerTimeoutMs) }, resolve).on('error', reject)
   })
-  const body = await text(answer)
+  const body = Buffer.concat(await answer.toArray())
   if (answer.statusCode !== 200) throw new Error(`GET ${url}: ${answer.statusCode} ${body}`)
   return body
 }

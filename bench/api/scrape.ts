@@ -1,8 +1,10 @@
 /** `api-metrics`: scrapes of one node with many tenants, and what messages notice of them. */
+
 import type { Command } from 'commander'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { startBroker } from '../brokers/index.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
+import { getPage } from '../http.ts'
 import { count, figure, table } from '../report.ts'
 import type { Target } from '../spec.ts'
 
@@ -41,7 +43,7 @@ async function measure(load: Load): Promise<string> {
     const calm = await deliver(clients[0]!, load.seconds)
     const scrapes = new LatencyRecorder()
     const busy = await deliver(clients[0]!, load.seconds, () => scrape(broker.target, scrapes), load.every)
-    const text = await (await fetch(urlOf(broker.target))).text()
+    const text = String(await getPage(urlOf(broker.target)))
     const { p50, p99, max } = scrapes.summary()!
     const row = (name: string, latency: { p50: number; p99: number; max: number }) => {
       return [name, ...[latency.p50, latency.p99, latency.max].map((micros) => figure(micros / 1000))]
@@ -90,8 +92,7 @@ async function deliver(client: MqttClient, seconds: number, scrape?: () => Promi
 
 async function scrape(target: Target, latency: LatencyRecorder): Promise<void> {
   const sentAt = clockMicros()
-  const answer = await fetch(urlOf(target))
-  await answer.arrayBuffer()
+  await getPage(urlOf(target))
   latency.record(sentAt, clockMicros())
 }
 

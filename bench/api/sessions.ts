@@ -1,9 +1,11 @@
 /** `api-sessions`: what operators ask over HTTP, of three nodes with very many sessions. */
+
 import type { Command } from 'commander'
 import { Flock } from '../cluster/flock.ts'
 import { disconnectPacket } from '../generator/codec.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { Link, setOnLost } from '../generator/link.ts'
+import { getPage } from '../http.ts'
 import { figure, table } from '../report.ts'
 
 interface Load {
@@ -103,9 +105,7 @@ async function ask(
     const { host, apiPort } = flock.nodes[(round + warmup) % flock.nodes.length]!.target
     const path = pathOf(nameOf(i), topicOf(i))
     const sentAt = clockMicros()
-    const answer = await fetch(`http://${host}:${apiPort}/api/v1/tenants/default${path}`)
-    const text = await answer.text()
-    if (!answer.ok) throw new Error(`GET ${path}: ${answer.status} ${text}`)
+    await getPage(`http://${host}:${apiPort}/api/v1/tenants/default${path}`)
     if (round >= 0) latency.record(sentAt, clockMicros())
   }
   return latency.summary()!

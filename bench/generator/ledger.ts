@@ -1,6 +1,6 @@
 /** What a phase cost the broker's disk: fdatasyncs from its /metrics page, bytes from /proc/<pid>/io (proc(5)). */
 import { readFileSync } from 'node:fs'
-import { getText } from '../http.ts'
+import { getPage } from '../http.ts'
 import type { Target } from '../spec.ts'
 
 interface Reading {
@@ -45,7 +45,7 @@ export class Ledger {
 /** The broker's Prometheus page; null where it has none or does not answer. */
 export async function readMetrics({ host, apiPort }: Target): Promise<string | null> {
   if (apiPort === 0) return null
-  return await getText(`http://${host}:${apiPort}/metrics`).catch(() => null)
+  return await getPage(`http://${host}:${apiPort}/metrics`).then(String, () => null)
 }
 
 /** Value of a metric, the sum over its labels; null where the page has none. */
