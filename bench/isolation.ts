@@ -28,7 +28,7 @@ export function isolationCommand(program: Command): void {
     .command('isolation')
     .description('latency of one tenant while another one floods or storms with connects, above its quotas')
     .option('--seconds <n>', 'measured window of each run', number, 4)
-    .option('--rounds <n>', 'of each; the median counts', number, 1)
+    .option('--rounds <n>', 'of each; the median counts', number, 5)
     .option('--messages <n>', 'that the noisy tenant may publish a second', number, 10_000)
     .option('--connects <n>', 'that it may make a second', number, 100)
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))

@@ -42,7 +42,8 @@ export function startPinned(
   { ipc = false, yields = false }: ChildOptions = {},
 ): Child {
   const pin = pinned && core !== null ? ['taskset', '-c', String(core)] : []
-  if (yields) pin.push('nice', '-n', '19')
+  // One that is only nice finishes its slice of time before one that wakes up may run.
+  if (yields) pin.push(...(pinned ? ['chrt', '--idle', '0'] : ['nice', '-n', '19']))
   const stdio: StdioOptions = ipc ? ['ignore', 'pipe', 'pipe', 'ipc'] : ['ignore', 'pipe', 'pipe']
   const child = spawn('sh', ['-c', raiseFiles, 'sh', ...pin, command, ...args], { stdio })
   alive.add(child)
