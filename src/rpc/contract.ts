@@ -218,6 +218,11 @@ export interface Peers extends MetricSource {
   /** Bytes that wait for an acknowledgement of the peer; to slow down before `buffer-full`. */
   bufferedBytes(to: HostId, kind: LinkKind): number
   linkState(to: HostId, kind: LinkKind): LinkState
+  /**
+   * A caller has given up: where the link is held up it counts as broken, so that requests that {@link RequestChannel.lapses lapse}
+   * are not carried out when the way is free again. Nothing else on the link is lost.
+   */
+  lapse(to: HostId, kind: LinkKind): void
   /** Tells when a link opens or breaks: a broken one to a leader's node is a reason to look for another leader. */
   watchLinks(watcher: (node: HostId, kind: LinkKind, state: LinkState) => void): () => void
 }

@@ -135,6 +135,8 @@ export class Forwarder {
   /** Bytes still let through before everything is cut; null: no cut. */
   budget: number | null = null
   cuts = 0
+  /** Connections that one of their ends has reset. */
+  resets = 0
 
   private constructor(target: number) {
     this.#target = target
@@ -164,6 +166,11 @@ export class Forwarder {
     this.#sockets.clear()
   }
 
+  /** The connections that there are pass nothing on any more. */
+  silence(): void {
+    for (const socket of this.#sockets) socket.removeAllListeners('data').resume()
+  }
+
   close(): void {
     this.cut()
     this.#server.close()
@@ -184,7 +191,9 @@ export class Forwarder {
       this.budget -= passed
       if (this.budget === 0) this.cut()
     })
-    from.on('error', () => {})
+    from.on('error', ({ code }: NodeJS.ErrnoException) => {
+      if (code === 'ECONNRESET') this.resets++
+    })
     from.on('close', () => {
       this.#sockets.delete(from)
       to.destroy()

@@ -50,6 +50,12 @@ export class SimWire {
     })
   }
 
+  /** As {@link close}; where the way is blocked, what waits is not sent again, and the other side hears nothing. */
+  reset(side: 0 | 1): void {
+    this.close(side)
+    if (this.#isBlocked(side)) this.cut(true)
+  }
+
   /** Nothing that is on its way arrives any more: any prefix of what each side wrote has. */
   cut(silent: boolean): void {
     this.#cut = true
@@ -133,6 +139,10 @@ export class Wires {
           close: () => {
             open = false
             wire?.close(0)
+          },
+          reset: () => {
+            open = false
+            wire?.reset(0)
           },
         }
       },

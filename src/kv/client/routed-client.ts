@@ -441,6 +441,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const error = new BrokerError(code, message, { cause: lane.lastError })
     const lanes = [lane, ...this.#lanes.behind(lane)]
     const calls = lanes.flatMap((each) => each.extract(({ answered }) => !answered))
+    this.#options.transport.abandon?.(lane.descriptor)
     for (const call of calls) this.#finish(call, error, null)
     for (const each of lanes) {
       this.#release(each)

@@ -18,6 +18,11 @@ export interface RangeTransport<Command, Response, Query, Answer> {
   landscape(): readonly RangeDescriptor[]
   /** False: as far as is known here, no majority of the range's voters can be reached. A hint; default true. */
   reachesMajority?(range: RangeDescriptor): boolean
+  /**
+   * Commands for the range were given up: those that are held up on their way are not to arrive any more, behind what their callers
+   * do next, perhaps on another node. Absent where nothing can be held up.
+   */
+  abandon?(range: RangeDescriptor): void
   /** Calls `flush` soon, when batches are best handed over: what one turn brings travels together. */
   schedule(flush: () => void): void
 }

@@ -81,6 +81,9 @@ export class RangeCalls {
         if (isHere(store)) local.query(store, request, answer)
         else this.#sendQuery(service, store, request, codec.values, answer)
       },
+      abandon: ({ replicas }) => {
+        for (const { store } of replicas) this.#peers.lapse(store as HostId, PROPOSE.kind)
+      },
       landscape: () => [...landscape(), ...local.landscape()],
       schedule: (flush) => local.schedule(flush),
     }

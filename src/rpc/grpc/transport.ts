@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import { type ChannelCredentials, type ChannelOptions, Client, type ClientDuplexStream } from '@grpc/grpc-js'
-import type { DialEvents, DialTarget, LinkTransport, Wire } from '../link/transport.ts'
+import type { DialEvents, DialledWire, DialTarget, LinkTransport } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
 
@@ -24,18 +24,18 @@ export class GrpcTransport implements LinkTransport {
     this.#tls = tls
   }
 
-  dial({ address }: DialTarget, events: DialEvents): Wire {
+  dial({ address }: DialTarget, events: DialEvents): DialledWire {
     try {
       return new ClientWire(address, channelCredentials(this.#tls), events)
     } catch (error) {
       // The address is what a peer says about itself: it may be none.
       setImmediate(() => events.closed(String(error)))
-      return { write() {}, close() {} }
+      return { write() {}, close() {}, reset() {} }
     }
   }
 }
 
-class ClientWire implements Wire {
+class ClientWire implements DialledWire {
   readonly #client: Client
   readonly #call: ClientDuplexStream<Buffer, Buffer>
   readonly #events: DialEvents
@@ -73,6 +73,11 @@ class ClientWire implements Wire {
     this.#call.cancel()
     this.#client.close()
     this.#socket?.destroy()
+  }
+
+  reset(): void {
+    if (this.#open && this.#socket?.writable) this.#socket.on('error', () => {}).resetAndDestroy()
+    this.close()
   }
 
   #closed(reason: string): void {

@@ -9,6 +9,12 @@ export interface Wire {
   close(): void
 }
 
+/** A connection that was opened from here. */
+export interface DialledWire extends Wire {
+  /** As `close`, but what has not arrived never does: else TCP goes on sending it, for minutes. */
+  reset(): void
+}
+
 /** A connection that came in. */
 export interface AcceptedWire extends Wire {
   /** The peer has proven who it is: its connection gives way to no stranger's. */
@@ -33,7 +39,7 @@ export interface DialTarget {
 
 /** How links reach other processes: gRPC in production. */
 export interface LinkTransport {
-  dial(target: DialTarget, events: DialEvents): Wire
+  dial(target: DialTarget, events: DialEvents): DialledWire
 }
 
 /** Takes connections that came in. */

@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
-import type { Wire } from '../link/transport.ts'
+import type { DialledWire } from '../link/transport.ts'
 import { Caller } from './caller.ts'
 import type { PeersContext } from './context.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
@@ -22,7 +22,7 @@ export class OutgoingLink {
   readonly #reader = new BodyReader()
   readonly #assembler: Assembler
   readonly #head = { channel: 0, id: 0, extra: 0 }
-  #wire: Wire | null = null
+  #wire: DialledWire | null = null
   #connection = 0
 
   constructor(context: PeersContext, peer: HostId, kind: LinkKind, addressOf: () => string) {
@@ -72,6 +72,11 @@ export class OutgoingLink {
     this.#step({ type: 'hint' })
   }
 
+  lapse(): void {
+    this.flush()
+    this.#step({ type: 'lapse' })
+  }
+
   flush(): void {
     this.#outlet.flush()
   }
@@ -85,7 +90,7 @@ export class OutgoingLink {
     const { clock, clockCompared } = this.#context
     this.#machine.step(input, clock.monotonic(), clock.now())
     const ready = this.#machine.ready()
-    if (ready.hangUp !== null) this.#hangUp()
+    if (ready.hangUp !== null) this.#hangUp(input.type === 'close')
     if (ready.dial !== null) this.#dial(ready.dial)
     for (const bytes of ready.writes) this.#wire?.write(bytes)
     for (const body of ready.bodies) {
@@ -117,8 +122,10 @@ export class OutgoingLink {
     this.#step({ type: 'closed', connection })
   }
 
-  #hangUp(): void {
-    this.#wire?.close()
+  /** Where the link goes on, its next connection brings what is missing, and says that it is late. */
+  #hangUp(ends: boolean): void {
+    if (ends) this.#wire?.close()
+    else this.#wire?.reset()
     this.#wire = null
   }
 

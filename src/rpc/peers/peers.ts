@@ -193,6 +193,10 @@ export class LinkedPeers implements Peers {
     return this.#peers.get(to)?.links.get(kind)?.bufferedBytes ?? 0
   }
 
+  lapse(to: HostId, kind: LinkKind): void {
+    this.#peers.get(to)?.links.get(kind)?.lapse()
+  }
+
   linkState(to: HostId, kind: LinkKind): LinkState {
     if (to === this.node) return 'open'
     return this.#peers.get(to)?.links.get(kind)?.state ?? 'idle'

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs'
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { MetricSource } from '../../../src/base/metrics.ts'
 import type { TlsOptions } from '../../../src/rpc/grpc/credentials.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
-import { introduce, messages, startNode, stopAll, type TestNode, until } from '../rig.ts'
+import { Forwarder, introduce, messages, startNode, stopAll, type TestNode, until } from '../rig.ts'
 
 afterEach(stopAll)
 
@@ -110,6 +110,28 @@ describe('mTLS', () => {
     const b = await startNode('b', { tls: options(authority, 'b'), links: QUICK })
     expect(await exchange(a, b)).toBe(1)
   })
+
+  test.each([true, false])(
+    'a connection that is held up is reset, and the link goes on, certificates: %s',
+    async (secure) => {
+      const start = (name: string) => startNode(name, secure ? { tls: options(authority, name) } : {})
+      const [a, b] = [await start('a'), await start('b')]
+      const forwarder = await Forwarder.start(b.port)
+      onTestFinished(() => forwarder.close())
+      a.peers.join({ node: b.id, address: forwarder.address })
+      let seen = 0
+      b.peers.handleMessages(messages(), { received: () => void seen++ })
+      a.peers.send(b.id, messages(), Buffer.from('x'))
+      await until(() => seen === 1, 'the link is open')
+      forwarder.silence()
+      a.peers.send(b.id, messages(), Buffer.from('x'))
+      await until(() => {
+        a.peers.lapse(b.id, 'deliveries')
+        return forwarder.resets > 0
+      }, 'it is reset')
+      await until(() => seen === 2, 'the next connection has brought it')
+    },
+  )
 
   test('others are not, and no certificate is not either', async () => {
     const b = await startNode('b', { tls: options(authority, 'b'), links: QUICK })

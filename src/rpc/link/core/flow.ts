@@ -180,6 +180,11 @@ export class Flow {
     this.take(writes, nowMs, true)
   }
 
+  /** Something is not acknowledged, and the peer has not been heard of late. */
+  isHeldUp(nowMs: number): boolean {
+    return this.bufferedBytes > 0 && nowMs - this.#heardMs >= DOUBT_MS_MAX
+  }
+
   /** When {@link take} or {@link check} should be called at the latest. */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY

@@ -44,6 +44,8 @@ export type InitiatorInput =
   | { type: 'tick' }
   /** Somebody says that the peer may be reached, perhaps in a new life: no use in waiting any longer. */
   | { type: 'hint' }
+  /** What is held up on its way is not to arrive as if it were new. */
+  | { type: 'lapse' }
   /** The peer is gone for good, or this node closes. */
   | { type: 'close'; reason: DiscardReason }
 
@@ -150,6 +152,9 @@ export class Initiator {
         if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
         else if (this.#phase === 'open') this.#session.flow.doubt(this.#ready.writes, nowMs)
         break
+      case 'lapse':
+        this.#lapse(nowMs)
+        break
       case 'close':
         this.#close(input.reason)
         return
@@ -175,6 +180,11 @@ export class Initiator {
       if (this.#phase === 'none') this.#dial(nowMs)
       else this.#hangUp(nowMs, 'waiting')
     }
+  }
+
+  #lapse(nowMs: number): void {
+    if (this.#phase !== 'open') this.#session.flow.detach()
+    else if (this.#session.flow.isHeldUp(nowMs)) this.#hangUp(nowMs, 'waiting')
   }
 
   #dial(nowMs: number): void {
