@@ -38,7 +38,7 @@ export interface ClientLimits {
    * Default 1,000.
    */
   attemptMs: number
-  /** First and longest wait before a retry, in milliseconds; doubled by each failure. Default 5 and 250. */
+  /** First and longest wait before a retry, in milliseconds; doubled by each failure. Default 5 and 100. */
   backoffMsMin: number
   backoffMsMax: number
   /** Most commands and bytes under way for a range: beyond, OVERLOADED. Default 65,536 and 64 MiB. */
@@ -57,7 +57,7 @@ export const CLIENT_LIMITS: ClientLimits = {
   deadlineMs: 10_000,
   attemptMs: 1_000,
   backoffMsMin: 5,
-  backoffMsMax: 250,
+  backoffMsMax: 100,
   commandsMax: 65_536,
   bytesMax: 64 * MIB,
   batchCommandsMax: 4_096,
