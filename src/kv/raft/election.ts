@@ -26,6 +26,10 @@ export class Campaign {
     if (!this.#votes.has(from)) this.#votes.set(from, granted)
   }
 
+  isRefusedBy(id: ReplicaId): boolean {
+    return this.#votes.get(id) === false
+  }
+
   outcome(quorum: Quorum): Outcome {
     return quorum.outcome(this.#votes)
   }
@@ -67,6 +71,16 @@ export function answerVote(replica: Replica, request: VoteRequest): void {
     replica.timer.reset()
   }
   answer(replica, request, granted)
+}
+
+/**
+ * Whether a replica that asks who would vote leaves the term to another one that asks at the same time: to the longer log, else to
+ * the lower id. Else each would say yes to the other and then vote for itself, and two that are left of three would have to begin again.
+ */
+export function givesWay(replica: Replica, rival: VoteRequest): boolean {
+  const { id, term, log } = replica
+  if (rival.term <= term || !holdsEnough(replica, rival)) return false
+  return rival.from < id || rival.lastTerm > log.lastTerm || rival.lastIndex > log.lastIndex
 }
 
 /** At least what this replica has, or had before it was emptied. Source: Raft paper, 5.4.1. */

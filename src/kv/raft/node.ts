@@ -18,7 +18,7 @@ import type {
   VoteAnswer,
   VoteRequest,
 } from './contract.ts'
-import { answerVote, Campaign, isHeeded, learnCommit, refuseVote, requestVotes } from './election.ts'
+import { answerVote, Campaign, givesWay, isHeeded, learnCommit, refuseVote, requestVotes } from './election.ts'
 import { refuseOld, takeAppend, takeHeartbeat, takeSnapshot } from './follower.ts'
 import { Leader } from './leader.ts'
 import type { RaftOptions } from './options.ts'
@@ -293,6 +293,14 @@ export class RaftNode {
     if (request.pre && replica.writes.hasVote) return
     if (request.term > replica.term && !request.pre) this.#becomeFollower(request.term, null)
     answerVote(replica, request)
+    if (request.pre && this.#preVote !== null) this.#meetRival(request, this.#preVote)
+  }
+
+  #meetRival(rival: VoteRequest, own: Campaign): void {
+    const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
+    if (givesWay(this.#replica, rival)) this.#preVote = null
+    // It said no while it still believed in the leader, and would say yes now.
+    else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 
   #takeVoteAnswer(answer: VoteAnswer): void {
