@@ -51,6 +51,12 @@ const SENDERS_MAX = 2
 /** As many may come in at once: a store that is new is sent all of its ranges. */
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
+/**
+ * Reading a state blocks the loop, and a write needs several turns of it: after so long, or one chunk, senders rest for as long as
+ * they have read (bench: `ranges move`).
+ */
+const READ_MS = 2
+const REST_MS_MAX = 100
 /** Silence of a sender whose range looks for a leader. */
 const DOUBTED_MS_MAX = 1_000
 
@@ -78,6 +84,7 @@ export class Snapshots {
   readonly #incoming = new Map<string, Incoming>()
   #offers: { from: string; offer: SnapshotOffer }[] = []
   #streams = 0
+  #restUntilMs = 0
   /** States sent and installed since the start, and those that were given up. */
   readonly counts = { sent: 0, installed: 0, failed: 0 }
 
@@ -160,7 +167,7 @@ export class Snapshots {
   pump(gathered: Gathered): void {
     const nowMs = this.#options.now()
     for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, gathered)
-    for (const [stream, outgoing] of this.#outgoing) this.#send(stream, outgoing, nowMs)
+    if (nowMs >= this.#restUntilMs) this.#sendAll(nowMs)
     for (const [name, incoming] of this.#incoming) this.#write(name, incoming, nowMs, gathered)
   }
 
@@ -172,7 +179,7 @@ export class Snapshots {
     const nowMs = this.#options.now()
     let waitMs = this.#incoming.size > 0 ? 1_000 : Number.POSITIVE_INFINITY
     for (const { sender } of this.#outgoing.values()) waitMs = Math.min(waitMs, sender?.waitMs(nowMs) ?? 1_000)
-    return waitMs === Number.POSITIVE_INFINITY ? null : Math.max(1, Math.ceil(waitMs))
+    return waitMs === Number.POSITIVE_INFINITY ? null : Math.ceil(Math.max(1, waitMs, this.#restUntilMs - nowMs))
   }
 
   #open(stream: number, { host, to, term }: Outgoing): SnapshotSender | null {
@@ -193,11 +200,18 @@ export class Snapshots {
     return new SnapshotSender({ offer, source, bucket: this.#bucket, limits: this.#limits, checksum: crc32, nowMs })
   }
 
+  #sendAll(nowMs: number): void {
+    for (const [stream, outgoing] of this.#outgoing) this.#send(stream, outgoing, nowMs)
+    const tookMs = this.#options.now() - nowMs
+    if (tookMs >= READ_MS) this.#restUntilMs = nowMs + tookMs + Math.min(tookMs, REST_MS_MAX)
+  }
+
   #send(stream: number, { host, to, store, sender, term }: Outgoing, nowMs: number): void {
     if (sender === null) return
     if (!host.group.leads || host.group.term !== term) sender.cancel('the leader is another one by now')
     for (let next = sender.next(nowMs); next !== null; next = sender.next(nowMs)) {
       this.#options.send(store, host.service, false, next)
+      if (this.#options.now() - nowMs >= READ_MS) break
     }
     if (sender.outcome === null) return
     this.#outgoing.delete(stream)

@@ -1,0 +1,37 @@
+import { expect, test } from 'vitest'
+import { silentLogger } from '../../../src/base/logging.ts'
+import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { nothingGathered } from '../../../src/kv/store/gathered.ts'
+import { type SnapshotSourceHost, Snapshots } from '../../../src/kv/store/snapshots.ts'
+import { DESCRIPTOR, LIMITS, offerOf, put, records } from '../snapshot/fixture.ts'
+
+test('a sender whose chunks take long leaves half of the time to writes, whatever its credit', async () => {
+  const engine = new MemoryEngine()
+  await engine.write({ writes: [...records(), put('inbox', DESCRIPTOR.start!, 'x'.repeat(900))], sync: true })
+  let nowMs = 0
+  const chunksAtMs: number[] = []
+  const snapshots = new Snapshots({
+    ...{ engine, log: silentLogger, limits: LIMITS, bytesPerSecond: undefined },
+    now: () => nowMs,
+    send: (_store, _service, _toSender, { type }) => {
+      if (type !== 'chunk') return
+      chunksAtMs.push(nowMs)
+      nowMs += 10
+    },
+    admit: () => 'needless',
+    wake: () => {},
+  })
+  const host = {
+    descriptor: DESCRIPTOR,
+    group: { leads: true, term: 4, replica: 1 },
+    snapshot: () => offerOf(1).snapshot,
+  }
+  snapshots.request(host as SnapshotSourceHost, 2, 's2')
+  snapshots.begin()
+  snapshots.pump(nothingGathered())
+  snapshots.receive('s2', true, { type: 'credit', stream: 1, upTo: 3 })
+  snapshots.pump(nothingGathered())
+  expect(snapshots.waitMs()).toBe(10)
+  for (; nowMs < 100; nowMs++) snapshots.pump(nothingGathered())
+  expect(chunksAtMs).toEqual([0, 20, 40])
+})
