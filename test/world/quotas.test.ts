@@ -25,7 +25,12 @@ afterAll(() => {
 async function storm(
   tenant: string,
   limits: Partial<TenantSettings>,
-  { clients, everyMs, expirySeconds = 0 }: { clients: number; everyMs: number; expirySeconds?: number },
+  {
+    clients,
+    everyMs,
+    expirySeconds = 0,
+    endMs = 3_000,
+  }: { clients: number; everyMs: number; expirySeconds?: number; endMs?: number },
 ): Promise<{ codes: number[]; lines: Line[] }> {
   for (const { node } of machines) node!.settings.set(tenant as TenantId, limits)
   await world.run(2_000)
@@ -39,7 +44,7 @@ async function storm(
     lines.push(line)
     await world.run(everyMs)
   }
-  await world.run(3_000)
+  await world.run(endMs)
   expect(codes).toHaveLength(clients)
   return { codes, lines }
 }
@@ -64,9 +69,9 @@ test('so do stored sessions, whoever leads their range and whether or not their 
 })
 
 test('and CONNECTs a second', async () => {
-  const { codes } = await storm('storm', { connectsPerSecondMax: 40 }, { clients: 200, everyMs: 10 })
-  expect(accepted(codes)).toBeGreaterThanOrEqual(2 * 36)
-  // One second's worth may wait at the end, and a quarter of one was saved up at the beginning.
-  expect(accepted(codes)).toBeLessThanOrEqual(3.25 * 44)
+  const { codes } = await storm('storm', { connectsPerSecondMax: 40 }, { clients: 500, everyMs: 4, endMs: 9_000 })
+  expect(accepted(codes)).toBeGreaterThanOrEqual(9 * 36)
+  // Eight seconds' worth may wait at the end, and a quarter of one was saved up at the beginning.
+  expect(accepted(codes)).toBeLessThanOrEqual(10.25 * 44)
   expect(new Set(codes)).toEqual(new Set([0, 0x9f]))
 })

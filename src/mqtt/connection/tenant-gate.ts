@@ -8,15 +8,21 @@ import { forgetWithdrawn } from './withdrawals.ts'
 
 /** Longest wait for a rate. It slows a client that comes again as soon as it is refused, too. */
 const WAIT_MS = 1_000
+/**
+ * A CONNECT stands by for so much longer. A refused client comes again, and each time costs all tenants as much as one that is
+ * let in (bench: `isolation`). One that gives up after ten seconds still hears why.
+ */
+const STANDBY_MS = 7_000
 
 /** For a CONNECT, which blocks its connection anyway. Those that had to wait go on one by one, also when all are refused at once. */
 export function mayConnect({ front, use, tenant }: Connection): Promise<boolean> {
   return new Promise((resolve) => {
     let waits = false
-    use.rates.connectsPerSecond.ask(1, front.clock.monotonic() + WAIT_MS, (granted) => {
+    const answered = (granted: boolean) => {
       if (waits) front.turn.later({ tenant, opens: true, alone: true, resume: () => resolve(granted) })
       else resolve(granted)
-    })
+    }
+    use.rates.connectsPerSecond.ask(1, front.clock.monotonic() + WAIT_MS, answered, STANDBY_MS)
     waits = true
   })
 }

@@ -24,6 +24,8 @@ export type Report = { readonly [tenant: string]: Readonly<Lines> }
 
 /** Between two ticks: rates are given out in such pieces. */
 export const TICK_MS = 50
+/** In smaller ones to those who wait: all that a piece lets go comes at once, and other tenants stand behind it. */
+export const DRIP_MS = 10
 /** Between two adjustments of the nodes' shares. */
 const BEAT_MS = 250
 /** Limits that changed hold after this time, and the throttle plugin is asked again after a tenth of it. */
@@ -51,6 +53,9 @@ export class Ledger {
   readonly #heard = new Map<string, { atMs: number; report: Report }>()
   /** The other nodes that live and have clients. */
   #others: readonly string[] = []
+  /** Who waited at the last tick, and until when they have had their room. */
+  readonly #waiting = new Set<TenantUse>()
+  #dripAtMs = 0
   #nowMs = 0
   #beatAtMs = 0
   #lookAtMs = 0
@@ -119,15 +124,32 @@ export class Ledger {
     }
     const beats = nowMs - this.#beatAtMs >= BEAT_MS
     if (beats) this.#beat(nowMs)
-    for (const use of this.#uses.values()) use.fill(elapsedMs, nowMs)
+    for (const use of this.#uses.values()) {
+      use.tick()
+      use.fill(this.#waiting.delete(use) ? nowMs - this.#dripAtMs : elapsedMs, nowMs)
+      if (use.waits) this.#waiting.add(use)
+    }
+    this.#dripAtMs = nowMs
     if (nowMs - this.#lookAtMs >= LOOK_MS) this.#look(nowMs)
     return beats
+  }
+
+  /** True where {@link drip} is wanted until the next tick. */
+  get drips(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  /** Gives those who wait the part of the next tick's room that is due by now. */
+  drip(nowMs: number): void {
+    for (const use of this.#waiting) use.fill(nowMs - this.#dripAtMs, nowMs)
+    this.#dripAtMs = nowMs
   }
 
   /** What this node has and would use, as far as it matters to the others: a limit is near, or may be. */
   report(): Report {
     const report: Record<string, Lines> = {}
     for (const use of this.#uses.values()) {
+      if (use.unlimited) continue
       const lines = this.reportOf(use)
       if (Object.keys(lines).length > 0) report[use.tenant] = lines
     }
@@ -163,6 +185,7 @@ export class Ledger {
     const heardPart = (reports.length + 1) / this.#nodes
     const given = this.#others.length === 0 ? 1 : heardPart * OVERBOOKED
     for (const use of this.#uses.values()) {
+      if (use.unlimited) continue
       const lines = reports.map((report) => report[use.tenant])
       for (const name of RATES) {
         const rate = use.rates[name]

@@ -6,7 +6,7 @@ import { unlimited } from '../defaults.ts'
 import { OTHER_TENANTS } from '../drop-counters.ts'
 import type { EventBus } from '../event-bus.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { Ledger, type Report, TICK_MS } from './ledger.ts'
+import { DRIP_MS, Ledger, type Report, TICK_MS } from './ledger.ts'
 import { RATES, type Resource, type StoredUse, TOTALS } from './resources.ts'
 import type { QuotaBook, TenantUse } from './tenant-use.ts'
 
@@ -69,12 +69,7 @@ export class Quotas implements QuotaBook, MetricSource {
   }
 
   start(): void {
-    const { clock } = this.#options
-    this.#endTicks = clock.after(TICK_MS, () => {
-      for (const tenant of this.#stored?.changes() ?? []) this.#ledger.storedChanged(tenant)
-      if (this.#ledger.tick(clock.monotonic())) this.#exchange?.tell(this.#ledger.report(), true)
-      this.start()
-    })
+    this.#tickIn(TICK_MS)
   }
 
   stop(): void {
@@ -116,6 +111,22 @@ export class Quotas implements QuotaBook, MetricSource {
         sink.counter('flockmq_quota_exceeded_seconds_total', help, seconds, { tenant, resource })
       }
     }
+  }
+
+  #tickIn(leftMs: number): void {
+    const { clock } = this.#options
+    const tickAtMs = clock.monotonic() + leftMs
+    const waitMs = this.#ledger.drips ? Math.min(DRIP_MS, leftMs) : leftMs
+    this.#endTicks = clock.after(waitMs, () => {
+      const nowMs = clock.monotonic()
+      if (waitMs < leftMs && nowMs < tickAtMs) {
+        this.#ledger.drip(nowMs)
+        return this.#tickIn(Math.ceil(tickAtMs - nowMs))
+      }
+      for (const tenant of this.#stored?.changes() ?? []) this.#ledger.storedChanged(tenant)
+      if (this.#ledger.tick(nowMs)) this.#exchange?.tell(this.#ledger.report(), true)
+      this.#tickIn(TICK_MS)
+    })
   }
 
   /** All that is gathered in this turn goes in one message. */

@@ -9,10 +9,13 @@ import { Fifo } from '../../base/fifo.ts'
 const SAVED_SECONDS = 0.25
 /** Whoever waits beyond is refused at once. */
 const ASKS_MAX = 10_000
+/** Whoever would stand by beyond is refused: each holds a connection. */
+const STANDBY_MAX = 1_000
 
 interface Ask {
   amount: number
   untilMs: number
+  standbyMs: number
   done: (granted: boolean) => void
 }
 
@@ -39,6 +42,8 @@ export class Rate {
   wanted = 0
   readonly #allows: () => boolean
   readonly #asks = new Fifo<Ask>()
+  /** Asks whose time is over, oldest first. */
+  readonly #standby: Ask[] = []
   /** Since the last beat: how many there were, and how many of them found it starved. */
   #ticks = 0
   #starvedTicks = 0
@@ -63,18 +68,22 @@ export class Rate {
     return true
   }
 
-  /** As {@link take}, but waits for room, in the order of the asks, until the time is over. */
-  ask(amount: number, untilMs: number, done: (granted: boolean) => void): void {
+  /**
+   * As {@link take}, but waits for room, in the order of the asks, until the time is over.
+   * @param standbyMs so much longer it waits for what all later ones leave: who has waited long may have left unnoticed, and in
+   *   one long line all room would go to those
+   */
+  ask(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
     if (this.#asks.length === 0 && this.room > 0) return done(this.take(amount))
     this.starved = true
-    if (this.#asks.length < ASKS_MAX) return this.#asks.push({ amount, untilMs, done })
+    if (this.#asks.length < ASKS_MAX) return this.#asks.push({ amount, untilMs, standbyMs, done })
     this.refused += amount
     done(false)
   }
 
   get waiting(): number {
-    return this.#asks.length
+    return this.#asks.length + this.#standby.length
   }
 
   /** Another limit, or another share of it. Who had no limit begins with what a second gives. */
@@ -93,22 +102,22 @@ export class Rate {
     this.#deny(!this.#allows())
   }
 
-  fill(elapsedMs: number, nowMs: number): void {
+  /** Notes whether somebody had too little since the last one. */
+  tick(): void {
     this.#ticks++
-    if (this.starved || this.#asks.length > 0) {
+    if (this.starved || this.waiting > 0) {
       this.#starvedTicks++
       this.starved = false
       this.exceeded = true
     }
+  }
+
+  fill(elapsedMs: number, nowMs: number): void {
     if (!this.denied && this.share < Number.POSITIVE_INFINITY) {
       this.room = Math.min(this.#roomMax, this.room + (this.share * elapsedMs) / 1000)
     }
-    for (let ask = this.#asks.peek(); ask !== undefined; ask = this.#asks.peek()) {
-      const late = ask.untilMs <= nowMs
-      if (this.room <= 0 && !late) return
-      this.#asks.shift()
-      ask.done(this.take(ask.amount))
-    }
+    this.#answerAsks(nowMs)
+    this.#answerStandby(nowMs)
   }
 
   /**
@@ -127,6 +136,23 @@ export class Rate {
   look(elapsedMs: number): void {
     this.perSecond = ((this.used - this.#usedAtLook) * 1000) / elapsedMs
     this.#usedAtLook = this.used
+  }
+
+  #answerAsks(nowMs: number): void {
+    for (let ask = this.#asks.peek(); ask !== undefined; ask = this.#asks.peek()) {
+      if (this.room <= 0 && ask.untilMs > nowMs) return
+      this.#asks.shift()
+      if (this.room <= 0 && ask.standbyMs > 0 && this.#standby.length < STANDBY_MAX) this.#standby.push(ask)
+      else ask.done(this.take(ask.amount))
+    }
+  }
+
+  #answerStandby(nowMs: number): void {
+    for (let oldest = this.#standby[0]; oldest !== undefined; oldest = this.#standby[0]) {
+      if (this.room <= 0 && oldest.untilMs + oldest.standbyMs > nowMs) return
+      const ask = this.room > 0 ? this.#standby.pop()! : this.#standby.shift()!
+      ask.done(this.take(ask.amount))
+    }
   }
 
   #deny(denied: boolean): void {

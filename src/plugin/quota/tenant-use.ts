@@ -24,6 +24,8 @@ export class TenantUse {
   runMax = Number.POSITIVE_INFINITY
   /** The settings whose limits hold; whoever gives others, calls {@link limit}. */
   limits: QuotaLimits | null = null
+  /** None of them is set. */
+  unlimited = true
   /** Looks in a row at which nothing had happened. */
   idle = 0
   /** In the order they came. */
@@ -90,7 +92,21 @@ export class TenantUse {
     const { limit: messagesMax } = this.rates.inboundMessagesPerSecond
     const bytesMax = this.rates.inboundBytesPerSecond.limit
     this.runMax = Math.max(1, Math.floor(Math.min(messagesMax / RUNS, bytesMax / RUNS / PACKET_BYTES)))
-    this.#limited = RATES.map((name) => this.rates[name]).filter(({ limit }) => limit < Number.POSITIVE_INFINITY)
+    // Those who wait for a rate whose limit has gone are still to be answered.
+    this.#limited = RATES.map((name) => this.rates[name]).filter(
+      ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
+    )
+    this.unlimited =
+      this.#limited.length === 0 && TOTALS.every((name) => this.totals[name].limit === Number.POSITIVE_INFINITY)
+  }
+
+  /** Somebody goes on as soon as there is room. */
+  get waits(): boolean {
+    return this.#held.size > 0 || this.#limited.some(({ waiting }) => waiting > 0)
+  }
+
+  tick(): void {
+    for (const rate of this.#limited) rate.tick()
   }
 
   fill(elapsedMs: number, nowMs: number): void {
@@ -104,7 +120,9 @@ export class TenantUse {
     for (const name of RATES) {
       const rate = this.rates[name]
       rate.check()
-      if (rate.waiting > 0) rate.fill(0, nowMs)
+      if (rate.waiting === 0) continue
+      rate.tick()
+      rate.fill(0, nowMs)
     }
     this.slowed ||= SLOWING.some((name) => this.rates[name].denied)
   }

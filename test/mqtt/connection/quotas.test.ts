@@ -12,20 +12,45 @@ async function start(settings: Partial<TenantSettings>): Promise<Harness> {
 /** What the tenant was told it used up. */
 const exceeded = (broker: Harness) => broker.eventsOf('tenant.quota').map(({ detail }) => detail.resource)
 
+/** Reason codes of CONNACKs so far; null: none came. */
+async function connacks(broker: Harness, clients: readonly Client[], afterMs: number) {
+  await broker.run(afterMs)
+  await broker.settle()
+  return clients.map((client) => client.arrived().find((packet) => packet.type === 'connack')?.reasonCode ?? null)
+}
+
 test('CONNECTs over the rate wait for their turn; who would wait too long gets 0x9F, with 3.x a close', async () => {
   const broker = await start({ connectsPerSecondMax: 4 })
-  const clients = Array.from({ length: 8 }, (_, i) => broker.begin({ version: i === 7 ? 4 : 5 }))
-  await broker.run(900)
-  await broker.settle()
-  const codes = () => clients.map((client) => client.arrived().find(({ type }) => type === 'connack'))
-  expect(codes().filter((connack) => connack !== undefined)).toHaveLength(5)
-  await broker.run(400)
-  await broker.settle()
-  const answers = codes().map((connack) => (connack?.type === 'connack' ? connack.reasonCode : null))
-  expect(answers).toEqual([0, 0, 0, 0, 0, 0x9f, 0x9f, null])
-  expect(clients.map(({ closed }) => closed)).toEqual([false, false, false, false, false, true, true, true])
-  await broker.run(1_000)
+  const clients = Array.from({ length: 36 }, (_, i) => broker.begin({ version: i === 7 ? 4 : 5 }))
+  expect(await connacks(broker, clients, 900)).toEqual([...Array(5).fill(0), ...Array(31).fill(null)])
+  expect(await connacks(broker, clients, 7_000)).not.toContain(0x9f)
+  expect(await connacks(broker, clients, 400)).toEqual([0, 0, 0, 0, 0, 0x9f, 0x9f, null, ...Array(28).fill(0)])
+  expect(clients.flatMap(({ closed }, i) => (closed ? [i] : []))).toEqual([5, 6, 7])
   expect(exceeded(broker)).toEqual(['connectsPerSecond'])
+})
+
+test('a new CONNECT goes before those that have waited so long that they may have left', async () => {
+  const broker = await start({ connectsPerSecondMax: 4 })
+  for (let i = 0; i < 30; i++) broker.begin()
+  await broker.run(2_100)
+  expect(await connacks(broker, [broker.begin()], 300)).toEqual([0])
+})
+
+test('those that wait are let in when the limit is taken away', async () => {
+  const broker = await start({ connectsPerSecondMax: 1 })
+  const clients = Array.from({ length: 20 }, () => broker.begin())
+  await broker.run(100)
+  broker.settings.set(null, { connectsPerSecondMax: 0 })
+  expect(await connacks(broker, clients, 1_500)).toEqual(Array(20).fill(0))
+})
+
+test('those that wait go on one by one, not all of a tick at once', async () => {
+  const broker = await start({ connectsPerSecondMax: 100 })
+  const clients = Array.from({ length: 100 }, () => broker.begin())
+  const accepted = async (afterMs: number) =>
+    (await connacks(broker, clients, afterMs)).filter((code) => code === 0).length
+  const before = await accepted(200)
+  for (let step = 1; step <= 10; step++) expect(await accepted(10)).toBe(before + step)
 })
 
 test('one connection too many gets 0x97, until another one leaves', async () => {
