@@ -13,7 +13,7 @@ import {
   type Subscribe,
 } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
-import type { Published } from '../routing/router.ts'
+import type { Published } from '../routing/waiter.ts'
 import type { Attachment, Effect, Input } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import { Outbound } from '../session/outbound.ts'
@@ -464,7 +464,7 @@ export class Control implements Registered {
     const before = message.qos > 0 ? intake.failures.before(message.topic, packetId) : null
     if (before !== null) return intake.failures.refuse(packetId, done, before)
     this.#connection.publishedFar = true
-    this.#front.router.publishKept(tenant, message, null, done)
+    this.#front.router.publishKept(tenant, message, null, done, this.#connection)
   }
 
   /** Reads no packet until the answer is there. */

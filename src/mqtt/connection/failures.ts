@@ -1,4 +1,4 @@
-import type { Published } from '../routing/router.ts'
+import type { Published } from '../routing/waiter.ts'
 import type { Connection } from './connection.ts'
 import { RecentFailures } from './recent-failures.ts'
 

@@ -22,8 +22,8 @@ import {
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
 import { Publication } from '../routing/publication.ts'
-import type { Published } from '../routing/router.ts'
 import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
+import type { Published } from '../routing/waiter.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { InboundAliases } from '../session/topic-alias.ts'
 import { publishReason } from '../session/words.ts'
@@ -31,7 +31,6 @@ import type { Connection } from './connection.ts'
 import { Failures } from './failures.ts'
 import type { FrontEnd } from './front-end.ts'
 import { PublishGate } from './publish-gate.ts'
-import { storing } from './tenant-gate.ts'
 
 /** A run of packets for another node, at most: it fits in a frame beside others. */
 const FAR_RUN_BYTES_MAX = 16 * 1024
@@ -164,7 +163,7 @@ export class Intake {
     if (fanout.far) this.#connection.publishedFar = true
     const done = this.told(slot.entry.topic, publication.payloadBytes)
     if (!fanout.transientOnly) {
-      return this.#front.router.publish(this.#connection.tenant, publication, slot.entry, null, done)
+      return this.#front.router.publish(this.#connection.tenant, publication, slot.entry, null, done, this.#connection)
     }
     this.#front.router.deliverTransient(publication, fanout)
     if (done !== ignore) done(null, fanout.targets.length + fanout.remotes.length)
@@ -242,8 +241,7 @@ export class Intake {
     const { topic } = slot.entry
     const bytes = publication.payloadBytes
     const settle = qos === 0 ? this.told(topic, bytes) : this.expectAnswer(type, packetId, topic, bytes)
-    const stored = qos === 0 ? storing(this.#connection, bytes) : undefined
-    router.publish(this.#connection.tenant, publication, slot.entry, null, settle, stored)
+    router.publish(this.#connection.tenant, publication, slot.entry, null, settle, this.#connection)
   }
 
   /** Keeps the place of an answer; call back once with the outcome. Also used by the persistent QoS 2 path. */

@@ -69,16 +69,6 @@ export function unsubscribeInTurn(
   )
 }
 
-/**
- * Retained messages whose answers nobody awaits are read no faster than they are stored.
- * @returns called when this one is stored, or given up
- */
-export function storing(connection: Connection, bytes: number): () => void {
-  const size = 1 + (bytes >> 10)
-  connection.requestBegan(size)
-  return () => connection.requestEnded(size)
-}
-
 /** At once where there is room. Else nothing is read until then, as nothing may overtake it. */
 function whenAllowed(
   connection: Connection,

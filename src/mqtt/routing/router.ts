@@ -20,7 +20,6 @@ import {
   type ReservedTopics,
   type SettingsSource,
   type SubBrokerGate,
-  type TenantSettings,
 } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
@@ -34,6 +33,7 @@ import type { LocalTable } from './local-table.ts'
 import type { OtherNodes } from './other-nodes.ts'
 import { Publication } from './publication.ts'
 import { TopicCache, type TopicSlot } from './topic-cache.ts'
+import { type Published, type Source, Waiter } from './waiter.ts'
 
 const late = new Publication()
 
@@ -65,9 +65,6 @@ export interface RouterParts {
  * before, so those who cannot tell a repetition (transient subscribers) do not get it.
  */
 export type Repetition = (Dedup & { repeated: boolean }) | null
-
-/** `matched` counts receivers, 0 = nobody. */
-export type Published = (error: Error | null, matched: number) => void
 
 export class Router {
   readonly #parts: RouterParts
@@ -146,8 +143,6 @@ export class Router {
    * Routes a message to everybody. `done` is called once: when every matching inbox and, with RETAIN, the retained
    * message is committed; at once where there is nothing to wait for. The tenant's `durability` may say that it is enough
    * when majorities have it in memory, or nothing at all, as with QoS 0.
-   *
-   * @param retained called, with RETAIN, when the retained message is stored or given up, whoever waits for what
    */
   publish(
     tenant: TenantId,
@@ -155,16 +150,16 @@ export class Router {
     entry: TopicEntry,
     dedup: Repetition,
     done: Published,
-    retained?: () => void,
+    source?: Source,
   ): void {
     const durability = publication.qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
-    this.#send(tenant, publication, entry, dedup, new Waiter(durability, done, retained))
+    this.#send(tenant, publication, entry, dedup, new Waiter(durability, done, source))
   }
 
   /** As {@link publish}, of a message that was kept until now. */
-  publishKept(tenant: TenantId, message: Message, dedup: Repetition, done: Published): void {
+  publishKept(tenant: TenantId, message: Message, dedup: Repetition, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
-    this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done)
+    this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done, source)
   }
 
   /** Publishes a message that did not come from a packet (a will, the API's): always waits for what it stores. */
@@ -303,6 +298,9 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
+    // QoS 0 that goes past the log waits for no range, which may be out of reach.
+    const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
+    const stored = isLogged ? waiter.storing(targets.length, publication.payloadBytes) : null
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received }, (error, results) => {
       if (results !== null) this.#checkResults(tenant, message, targets, results, { inboxes, groups })
       for (let i = 0; i < (results?.length ?? 0); i++) {
@@ -310,6 +308,7 @@ export class Router {
       }
       const publisherWaits = settle(error)
       if (error !== null) this.#notQueued(tenant, message, targets.length, publisherWaits, error)
+      stored?.()
     })
   }
 
@@ -396,65 +395,19 @@ export class Router {
       events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })
       if (reason === 'quota') events.drop('quota', tenant, publisher, topic, qos)
       settle(error)
-      waiter.retained?.()
     }
     const full = bytes === 0 ? null : retainExcess(use, bytes)
     if (full !== null) return fail(full)
-    this.#parts.retain.set(tenant, publication.message(), options).then(() => {
-      if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
-      else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
-      settle(null)
-      waiter.retained?.()
-    }, fail)
+    const stored = waiter.storing(1, bytes)
+    void this.#parts.retain
+      .set(tenant, publication.message(), options)
+      .then(() => {
+        if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
+        else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
+        settle(null)
+      }, fail)
+      .then(stored)
   }
-}
-
-/**
- * Counts what a publish waits for. It fails with its first part: what the client publishes behind it has to fail too, and would be
- * stored while the other parts take their time.
- */
-class Waiter {
-  matched = 0
-  /** The publisher is answered only when all is done. */
-  readonly waits: boolean
-  /** For it, what majorities have received is done. */
-  readonly early: boolean
-  readonly retained: (() => void) | undefined
-  #open = 1
-  #failed = false
-  readonly #done: Published
-
-  constructor(durability: TenantSettings['durability'], done: Published, retained?: () => void) {
-    this.retained = retained
-    this.waits = durability !== 'none'
-    this.early = durability === 'quorum-mem'
-    this.#done = done
-  }
-
-  /** What it gives is called when that part is done; false where nobody waits for it, or not any more. */
-  expect(): (error: Error | null) => boolean {
-    if (!this.waits) return ignore
-    this.#open++
-    let open = true
-    return (error) => {
-      if (!open) return false
-      open = false
-      if (error !== null && !this.#failed) {
-        this.#failed = true
-        this.#done(error, this.matched)
-      }
-      this.close()
-      return true
-    }
-  }
-
-  close(): void {
-    if (--this.#open === 0 && !this.#failed) this.#done(null, this.matched)
-  }
-}
-
-function ignore(): boolean {
-  return false
 }
 
 const NO_IDS: readonly number[] = []

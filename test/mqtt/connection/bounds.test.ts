@@ -370,6 +370,26 @@ describe('retained messages of QoS 0', () => {
   })
 })
 
+describe('messages for queues, whose publisher waits for nothing', () => {
+  test.each([
+    [{ durability: 'none' }, 1, 1_000],
+    [{ queueQos0: true }, 0, 1_000],
+    [{ queueQos0: false }, 0, 3_000],
+  ] as const)('with %j at QoS %i: %i of 3,000 are under way', async (settings, qos, underWay) => {
+    const harness = await new Harness({ settings }).start()
+    await persistentSubscriber(harness, 't')
+    const client = await harness.connect({ version: 4 })
+    const { inbox } = harness
+    inbox.inserts.shut()
+    for (let i = 0; i < 3_000; i++) client.publish('t', 'x', { qos })
+    await harness.settle()
+    expect(inbox.inserts.waiting).toBe(underWay)
+    inbox.inserts.open()
+    await harness.settle()
+    expect([inbox.inserted.length, client.transport.paused]).toEqual([3_000, false])
+  })
+})
+
 describe('3.x flow control', () => {
   test('a client with too many publishes under way is read no further, and then read on', async () => {
     const harness = await new Harness({ options: { inFlight3Max: 8 } }).start()
