@@ -3,6 +3,7 @@ import type { Logger } from '../base/logging.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { InboxKey } from './contract.ts'
 import type { LeaseWatch } from './leases/contract.ts'
+import { PageRounds } from './page-rounds.ts'
 import type { FeedWatches, WatchingFeed } from './remote/watches.ts'
 import type { Answer, Command, Query, Response } from './store/command.ts'
 
@@ -54,6 +55,7 @@ const AHEAD_BYTES = 32 * 1024 * 1024
 /** Turns and timers for all feeds of the node: one of each, however many feeds there are. */
 export class FeedHost {
   readonly ranges: InboxRanges
+  readonly pages: PageRounds
   readonly #options: FeedHostOptions
   #woken = new Set<RunningFeed>()
   #ticking = new Set<Lazy>()
@@ -64,6 +66,7 @@ export class FeedHost {
   constructor(options: FeedHostOptions) {
     this.#options = options
     this.ranges = options.ranges
+    this.pages = new PageRounds(options.clock)
   }
 
   get node(): string {
@@ -186,6 +189,7 @@ export class FeedHost {
 
   stop(): void {
     this.tickAll()
+    this.pages.stop()
     this.#options.watches?.stop()
     this.#stopTick?.()
     this.#stopTick = null

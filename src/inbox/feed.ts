@@ -213,7 +213,8 @@ export class QueueFeed implements Feed, WatchingFeed {
       }
       const first = this.#ahead.peek()
       if (first === undefined || first.entry.sequence > this.#next) {
-        this.#read(first === undefined ? this.#tail : first.entry.sequence - 1)
+        this.#reading = true
+        this.#host.pages.add({ tenant: this.owner.tenant, begin: (done) => this.#read(done) })
         break
       }
       this.#ahead.shift()
@@ -264,8 +265,11 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#sink.entries(batch)
   }
 
-  #read(last: number): void {
-    this.#reading = true
+  /** By the credit that there is when its turn has come. */
+  #read(done: () => void): number {
+    if (this.#state !== 'open') return 0
+    const first = this.#ahead.peek()
+    const last = first === undefined ? this.#tail : first.entry.sequence - 1
     const { credit, bytesMax } = this.#options
     const query = {
       type: 'entries',
@@ -276,13 +280,17 @@ export class QueueFeed implements Feed, WatchingFeed {
       limit: Math.min(PAGE_ENTRIES, credit - this.#outstanding.size),
       bytesMax: Math.min(PAGE_BYTES, bytesMax - this.#outstandingBytes),
     } as const
-    this.#host.ranges.query(this.key, query).then(
-      (answer) => this.#gotPage(answer),
-      (error: unknown) => {
-        this.#reading = false
-        this.#host.retry(this, () => this.run(), error)
-      },
-    )
+    this.#host.ranges
+      .query(this.key, query)
+      .finally(done)
+      .then(
+        (answer) => this.#gotPage(answer),
+        (error: unknown) => {
+          this.#reading = false
+          this.#host.retry(this, () => this.run(), error)
+        },
+      )
+    return Math.min(query.limit, query.to - query.from + 1)
   }
 
   #gotPage(answer: Answer): void {

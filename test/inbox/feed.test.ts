@@ -3,6 +3,7 @@ import type { InboxId } from '../../src/base/ids.ts'
 import type { FeedEntry, Owner } from '../../src/inbox/contract.ts'
 import { QueueFeed } from '../../src/inbox/feed.ts'
 import type { FeedHost } from '../../src/inbox/feed-host.ts'
+import { PageRounds } from '../../src/inbox/page-rounds.ts'
 import type { Answer, Command, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
 import { encodeEntry } from '../../src/inbox/store/entry.ts'
 import { inboxStart, nameOf } from '../../src/inbox/store/schema.ts'
@@ -24,6 +25,7 @@ function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
   const host = {
     ...{ ranges, listen: (each: QueueFeed) => each.heard(), reserve: () => true, release: () => {} },
     ...{ nowMs: () => 0, wake: () => {}, tickLater: () => {}, closed: () => {} },
+    pages: new PageRounds({ after: () => () => {} }),
   } as unknown as FeedHost
   const client = new Client()
   const feed = new QueueFeed(host, key, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)

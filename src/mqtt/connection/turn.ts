@@ -1,4 +1,4 @@
-import { Fifo } from '../../base/fifo.ts'
+import { ByTenant } from '../../base/by-tenant.ts'
 
 /** Opening connections has so much of a turn, and one of them always its chance. A storm of connects goes on for many turns. */
 const OPENING_MS = 1
@@ -16,8 +16,8 @@ export class Turn {
   readonly #defer: (callback: () => void) => void
   #startMs = 0
   #running = false
-  readonly #waiting = new ByTenant()
-  readonly #opening = new ByTenant()
+  readonly #waiting = new ByTenant<Resumable>()
+  readonly #opening = new ByTenant<Resumable>()
   readonly #onTurn = () => this.#next()
   /** Times a connection had to wait. */
   deferrals = 0
@@ -78,32 +78,6 @@ export class Turn {
       next.resume()
       if (next.alone === true || this.#monotonic() >= untilMs) return
     }
-  }
-}
-
-/** Who waits, tenant after tenant. */
-class ByTenant {
-  count = 0
-  /** The first one is next. */
-  readonly #queues = new Map<string, Fifo<Resumable>>()
-
-  push(connection: Resumable): void {
-    this.count++
-    const known = this.#queues.get(connection.tenant)
-    if (known !== undefined) return known.push(connection)
-    const queue = new Fifo<Resumable>()
-    queue.push(connection)
-    this.#queues.set(connection.tenant, queue)
-  }
-
-  take(): Resumable {
-    const [tenant, queue] = this.#queues.entries().next().value!
-    const next = queue.shift()!
-    this.count--
-    // Its next one waits until all other tenants had their turn.
-    this.#queues.delete(tenant)
-    if (queue.length > 0) this.#queues.set(tenant, queue)
-    return next
   }
 }
 
