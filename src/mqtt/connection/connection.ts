@@ -43,10 +43,7 @@ import { withdraw } from './withdrawals.ts'
 /** Packets between two looks at the clock. */
 const PACKETS_PER_LOOK = 64
 
-/**
- * Filters, PUBRELs and writes without an answer that are under way for a client, from which on it is read later: all clients share
- * what takes them.
- */
+/** Filters, PUBRELs and unawaited writes under way for a client, from which on it is read later: all share what takes them. */
 const REQUESTS_MAX = 1_000
 
 /** Of the bytes that may wait for a client: what comes next may not find room. */
