@@ -301,7 +301,8 @@ describe('replicas that come and go', () => {
   })
 
   test('a state that takes long is not overtaken by the log', async () => {
-    const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+    // Packets keep their order, as on a link: a chunk that overtakes another one ends its stream.
+    const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 1, delayMsMax: 1 } })
     const sent: string[] = []
     const cluster = new SimulatedCluster({
       ...{ world, stores: FOUR, voters: 3, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
