@@ -145,6 +145,8 @@ export class QueueFeed implements Feed, WatchingFeed {
   /** An entry was applied here. */
   grown(effect: Grown): void {
     const { sequence } = effect.entry
+    // A replica that is behind may still be at the session before this one, which had the same sequences.
+    if (effect.incarnation !== undefined && effect.incarnation !== this.owner.incarnation) return
     if (sequence <= this.#tail) return
     this.#tail = sequence
     // Where one finds no room it is read later, also from between others.

@@ -95,3 +95,13 @@ test('it says which trim takes what is acknowledged, and which one is committed'
   trims[0]!()
   expect(feed.trimmed).toBe(1)
 })
+
+test('what a replica tells late of an earlier session is not sent, and hides nothing of this one', async () => {
+  const open: Answer = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const { feed, client } = feedOn({ query: async () => open })
+  feed.open()
+  const old = fresh(1)
+  feed.grown({ ...old, incarnation: owner.incarnation - 1, entry: { ...old.entry, message: message('old') } })
+  feed.grown({ ...fresh(1), incarnation: owner.incarnation })
+  await expect.poll(() => client.seen).toEqual(['1'])
+})

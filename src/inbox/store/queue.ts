@@ -38,6 +38,7 @@ export function insert(draft: Draft, command: InsertCommand): Response {
     draft.effects.push({
       type: 'grown',
       name: box.name,
+      incarnation: tally.incarnation,
       entry: { sequence, packetId, qos, dup: false, released: false, message, retain, standing, subscriptionIds },
       bytes: value.length,
     })
