@@ -10,12 +10,13 @@ import { type Message, remainingExpirySeconds } from '../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from './contract.ts'
 import { conflict } from './errors.ts'
 import type { FeedHost } from './feed-host.ts'
+import type { News } from './remote/letters.ts'
 import type { WatchingFeed } from './remote/watches.ts'
-import type { Answer, Effect, Response, TrimCommand } from './store/command.ts'
+import type { Answer, Response, TrimCommand } from './store/command.ts'
 import { decodeEntry, packetIdOf, passingEntry, RELEASED_VALUE, SEQUENCES_MAX } from './store/entry.ts'
 import { lookaheadOf } from './store/session.ts'
 
-type Grown = Extract<Effect, { type: 'grown' }>
+export type Grown = Extract<News, { type: 'grown' }>
 
 /** Entries of one read. */
 const PAGE_ENTRIES = 256
@@ -145,17 +146,15 @@ export class QueueFeed implements Feed, WatchingFeed {
   /** An entry was applied here. */
   grown(effect: Grown): void {
     const { sequence } = effect.entry
-    // A replica that is behind may still be at the session before this one, which had the same sequences.
-    if (effect.incarnation !== undefined && effect.incarnation !== this.owner.incarnation) return
-    if (sequence <= this.#tail) return
+    if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
     this.#tail = sequence
     // Where one finds no room it is read later, also from between others.
     if (this.#ahead.length < AHEAD_ENTRIES && this.#host.reserve(effect.bytes)) this.#ahead.push(effect)
   }
 
   /** Entries up to here were applied elsewhere, and are not pushed. */
-  tailIs(sequence: number): void {
-    this.#tail = Math.max(this.#tail, sequence)
+  tailIs(sequence: number, incarnation: number | undefined): void {
+    if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
   /** A QoS 0 message that is kept nowhere. */
@@ -178,6 +177,11 @@ export class QueueFeed implements Feed, WatchingFeed {
       this.#trimFailed = false
       this.#submit(this.#trim!)
     } else if (this.#acknowledged.length > 0) this.#trimNow()
+  }
+
+  /** What comes late may be of the session before this one, which had the same sequences. Older builds do not say. */
+  #isOwn(incarnation: number | undefined): boolean {
+    return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
   /** Of what another node pushes no more comes than is taken soon. */

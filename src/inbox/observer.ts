@@ -4,7 +4,7 @@ import { UnderWay } from '../base/under-way.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, Owner, WillPublisher } from './contract.ts'
-import type { QueueFeed } from './feed.ts'
+import type { Grown, QueueFeed } from './feed.ts'
 import type { FeedHost } from './feed-host.ts'
 import type { GroupFeed } from './group-feed.ts'
 import type { MemberGate } from './member-gate.ts'
@@ -150,7 +150,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     if (news.type === 'tail') {
       const feed = this.feeds.get(news.name)
       if (feed === undefined) return
-      feed.tailIs(news.sequence)
+      feed.tailIs(news.sequence, news.incarnation)
       this.#host!.touch(feed)
     } else if (news.type === 'ended') this.#end(news)
     else if (news.type !== 'watching' && news.type !== 'lost') this.#apply(news, false)
@@ -195,7 +195,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 
-  #apply(effect: Exclude<Effect, CountEffect | NodeEffect>, leader: boolean): void {
+  #apply(effect: Exclude<Effect, CountEffect | NodeEffect> | Grown, leader: boolean): void {
     switch (effect.type) {
       case 'freed':
         return this.freed(effect.name)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
-import type { FeedEntry, Owner } from '../../src/inbox/contract.ts'
-import { QueueFeed } from '../../src/inbox/feed.ts'
+import type { Owner } from '../../src/inbox/contract.ts'
+import { type Grown, QueueFeed } from '../../src/inbox/feed.ts'
 import type { FeedHost } from '../../src/inbox/feed-host.ts'
 import { PageRounds } from '../../src/inbox/page-rounds.ts'
 import type { Answer, Command, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
@@ -12,9 +12,15 @@ import { Client, message, TENANT } from './harness.ts'
 const owner: Owner = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: 'n1/2', attachment: 2 }
 
 /** As a replica tells of an entry when it applies it. */
-function fresh(sequence: number): { type: 'grown'; name: string; entry: FeedEntry; bytes: number } {
+function fresh(sequence: number): Grown {
   const entry = { sequence, packetId: 1 + sequence, qos: 1, dup: false, released: false } as const
-  return { type: 'grown', name: '', bytes: 9, entry: { ...entry, message: message(`${sequence}`), ...plain } }
+  return {
+    type: 'grown',
+    name: '',
+    incarnation: 1,
+    bytes: 9,
+    entry: { ...entry, message: message(`${sequence}`), ...plain },
+  }
 }
 const plain = { retain: false, standing: false, subscriptionIds: [] }
 
@@ -23,7 +29,8 @@ const key = inboxStart(TENANT, 'c' as InboxId)
 /** A feed whose ranges answer as they are told; nothing happens by itself. */
 function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
   const host = {
-    ...{ ranges, listen: (each: QueueFeed) => each.heard(), reserve: () => true, release: () => {} },
+    ranges: { leader: () => 'n1', ...ranges },
+    ...{ listen: (each: QueueFeed) => each.heard(), reserve: () => true, release: () => {} },
     ...{ nowMs: () => 0, wake: () => {}, tickLater: () => {}, closed: () => {} },
     pages: new PageRounds({ after: () => () => {} }),
   } as unknown as FeedHost

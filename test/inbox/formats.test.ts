@@ -402,9 +402,9 @@ const ended = { incarnation: 300, reason: 'replaced' } as const
 const news: EachType<News> = {
   watching: [{ type: 'watching', name, connection: 'x1' }, '0100057400633100027831'],
   lost: [{ type: 'lost', name, connection: 'x1' }, '0101057400633100027831'],
-  tail: [{ type: 'tail', name, sequence: 300 }, '0102057400633100ac02'],
+  tail: [{ type: 'tail', name, sequence: 300, incarnation: undefined }, '0102057400633100ac02'],
   grown: [
-    { type: 'grown', name, entry: { ...entry, packetId: 301 }, bytes: 38 },
+    { type: 'grown', name, entry: { ...entry, packetId: 301 }, bytes: 38, incarnation: undefined },
     '0103057400633100ac02262d0205ac0201054318bcfe568000000000012c00030002000000020000612f62703101016869',
   ],
   assigned: [
@@ -414,19 +414,22 @@ const news: EachType<News> = {
   attached: [{ type: 'attached', name, incarnation: 300, connection: 'x1' }, '0105057400633100ac02027831'],
   ended: [{ type: 'ended', name, ...ended }, '0106057400633100ac0202'],
 }
-frozen<News>(
-  "news of a range's leader",
-  {
-    encode: (each) => {
-      const writer = new NewsWriter()
-      writeNews(writer, each)
-      return writer.finish()
-    },
-    decode: (bytes) => readNews(bytes)[0],
+const newsOf = (format: number): Format<News> => ({
+  encode: (each) => {
+    const writer = new NewsWriter(format)
+    writeNews(writer, each)
+    return writer.finish()
   },
-  news,
-)
-frozen('the number of a stream of news', onChannel({ ...FEED.request }), { number: [2 ** 40, '010000000000'] })
+  decode: (bytes) => readNews(bytes)[0],
+})
+frozen("news of a range's leader", newsOf(1), news)
+frozen('news in format 2', newsOf(2), {
+  tail: [{ ...news.tail[0], incarnation: 7 }, '0202057400633100ac0207'],
+  grown: [{ ...news.grown[0], incarnation: 7 }, `02${news.grown[1].slice(2)}07`],
+})
+const asking = onChannel({ ...FEED.request })
+frozen('who asks for news', { ...asking, encode: null }, { first: [{ number: 2 ** 40, format: 1 }, '010000000000'] })
+frozen('who asks for news', asking, { second: [{ number: 2 ** 40, format: 2 }, '010000000000 02'] })
 
 function writeNews(writer: NewsWriter, each: News): void {
   switch (each.type) {
@@ -434,9 +437,9 @@ function writeNews(writer: NewsWriter, each: News): void {
     case 'lost':
       return writer.watch(each.type, each.name, each.connection)
     case 'tail':
-      return writer.tail(each.name, each.sequence)
+      return writer.tail(each.name, each.sequence, each.incarnation ?? 1)
     case 'grown':
-      return writer.grown(each.name, each.entry)
+      return writer.grown(each.name, each.entry, each.incarnation ?? 1)
     case 'assigned':
       return writer.assigned(each.name, each.member, each.connection, each.entry)
     case 'attached':

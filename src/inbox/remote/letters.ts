@@ -4,6 +4,9 @@
  *     letters: format u8 | stream varint | (type u8 | name | fields)...      to a node that leads
  *     news:    format u8 | (type u8 | name | fields)...                      a chunk of the stream back
  *
+ * From format 2 of news on, `tail` and `grown` end with the incarnation of their session: they may come when the next session of
+ * that name has begun, whose sequences are the same.
+ *
  * Hot path: an entry that is pushed is written once, and what several queues get of one message once a chunk.
  */
 import type { Message } from '../../base/message.ts'
@@ -36,13 +39,15 @@ export type News =
   | { type: 'watching'; name: string; connection: string }
   /** Nothing more is told: this node does not lead the range. */
   | { type: 'lost'; name: string; connection: string }
-  | { type: 'tail'; name: string; sequence: number }
-  | { type: 'grown'; name: string; entry: FeedEntry; bytes: number }
+  | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
+  | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   | { type: 'attached'; name: string; incarnation: number; connection: string }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
-const FORMAT = 1
+const LETTERS_FORMAT = 1
+/** The newest one. A stream has the newest that both its nodes know. */
+export const NEWS_FORMAT = 2
 const LETTERS = ['watch', 'unwatch', 'limit', 'pass'] as const
 const NEWS = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
@@ -60,7 +65,7 @@ export class LetterWriter {
   write(stream: number, letter: Letter): void {
     const writer = this.#writer
     if (this.#empty) {
-      writer.u8(FORMAT)
+      writer.u8(LETTERS_FORMAT)
       writer.varint(stream)
       this.#empty = false
     }
@@ -88,7 +93,7 @@ function writePass(writer: Writer, { incarnation, hops, message, retain, subscri
 
 /** Throws STORAGE_FAILED where they make no sense. */
 export function readLetters(bytes: Uint8Array): { stream: number; letters: Letter[] } {
-  const reading = begin(bytes)
+  const { reading } = begin(bytes, LETTERS_FORMAT)
   const stream = reading.varint()
   const letters: Letter[] = []
   while (reading.left > 0) letters.push(readLetter(reading))
@@ -117,8 +122,14 @@ function readIds(reading: Reading): number[] {
 export class NewsWriter {
   readonly #writer = new Writer(4_096)
   readonly #cache = new EntryCache()
+  readonly #format: number
   #last: Uint8Array | null = null
   #empty = true
+
+  /** @param formatMax the newest that the reader knows */
+  constructor(formatMax = NEWS_FORMAT) {
+    this.#format = Math.min(formatMax, NEWS_FORMAT)
+  }
 
   get length(): number {
     return this.#empty ? 0 : this.#writer.length
@@ -129,14 +140,16 @@ export class NewsWriter {
     this.#writer.text(connection)
   }
 
-  tail(name: string, sequence: number): void {
+  tail(name: string, sequence: number, incarnation: number): void {
     this.#begin('tail', name)
     this.#writer.varint(sequence)
+    if (this.#format >= 2) this.#writer.varint(incarnation)
   }
 
-  grown(name: string, entry: FeedEntry): void {
+  grown(name: string, entry: FeedEntry, incarnation: number): void {
     this.#begin('grown', name)
     this.#entry(entry)
+    if (this.#format >= 2) this.#writer.varint(incarnation)
   }
 
   assigned(name: string, member: string, connection: string, entry: FeedEntry): void {
@@ -159,14 +172,14 @@ export class NewsWriter {
   }
 
   finish(): Buffer {
-    if (this.#empty) this.#writer.u8(FORMAT)
+    if (this.#empty) this.#writer.u8(this.#format)
     this.#empty = true
     this.#last = null
     return this.#writer.finish()
   }
 
   #begin(type: News['type'], name: string): void {
-    if (this.#empty) this.#writer.u8(FORMAT)
+    if (this.#empty) this.#writer.u8(this.#format)
     this.#empty = false
     this.#writer.u8(NEWS.indexOf(type))
     this.#writer.text(name)
@@ -185,23 +198,23 @@ export class NewsWriter {
 
 /** Throws STORAGE_FAILED where they make no sense. */
 export function readNews(bytes: Uint8Array): News[] {
-  const reading = begin(bytes)
+  const { reading, format } = begin(bytes, NEWS_FORMAT)
   const values: { last: Uint8Array | null } = { last: null }
   const news: News[] = []
-  while (reading.left > 0) news.push(readOne(reading, values))
+  while (reading.left > 0) news.push(readOne(reading, format, values))
   return news
 }
 
-function readOne(reading: Reading, values: { last: Uint8Array | null }): News {
+function readOne(reading: Reading, format: number, values: { last: Uint8Array | null }): News {
   const type = oneOf(NEWS, reading.u8())
   const name = reading.text()
   switch (type) {
     case 'tail':
-      return { type, name, sequence: reading.varint() }
+      return { type, name, sequence: reading.varint(), incarnation: format >= 2 ? reading.varint() : undefined }
     case 'grown': {
       const entry = readEntry(reading, values)
       if (entry.qos > 0) entry.packetId = packetIdOf(entry.sequence)
-      return { type, name, entry, bytes: values.last!.length }
+      return { type, name, entry, bytes: values.last!.length, incarnation: format >= 2 ? reading.varint() : undefined }
     }
     case 'assigned':
       return { type, name, member: reading.text(), connection: reading.text(), entry: readEntry(reading, values) }
@@ -225,10 +238,11 @@ function readEntry(reading: Reading, values: { last: Uint8Array | null }): FeedE
   return entry
 }
 
-function begin(bytes: Uint8Array): Reading {
+function begin(bytes: Uint8Array, formatMax: number): { reading: Reading; format: number } {
   const reading = new Reading(bytes)
-  if (reading.u8() !== FORMAT) throw damaged('it is of another format')
-  return reading
+  const format = reading.u8()
+  if (format < 1 || format > formatMax) throw damaged('it is of another format')
+  return { reading, format }
 }
 
 function oneOf<Word>(words: readonly Word[], at: number): Word {

@@ -4,7 +4,7 @@ import { within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { Peers, StreamSink } from '../../rpc/index.ts'
 import type { Effect } from '../store/command.ts'
-import { FEED, WATCH } from './channels.ts'
+import { FEED, type FeedRequest, WATCH } from './channels.ts'
 import { type Letter, NewsWriter, type PassLetter, readLetters } from './letters.ts'
 
 export interface FeedSourceOptions {
@@ -60,7 +60,7 @@ export class FeedSource {
   constructor(options: FeedSourceOptions) {
     this.#options = options
     const { peers } = options
-    peers.handleStreams(FEED, (number, sink) => this.#opened(number, sink))
+    peers.handleStreams(FEED, (request, sink) => this.#opened(request, sink))
     peers.handleMessages(WATCH, { received: (from, bytes) => this.#received(from, bytes) })
   }
 
@@ -97,10 +97,10 @@ export class FeedSource {
     for (const stream of [...this.#streams.values()]) this.#end(stream)
   }
 
-  #opened(number: number, sink: StreamSink<Uint8Array>): void {
+  #opened(request: FeedRequest, sink: StreamSink<Uint8Array>): void {
     const before = this.#streams.get(sink.from)
     if (before !== undefined) this.#end(before)
-    const stream = new Stream(number, sink, this.#options.peers)
+    const stream = new Stream(request, sink, this.#options.peers)
     this.#streams.set(sink.from, stream)
     sink.onCancel = () => this.#end(stream)
     sink.onReady = () => stream.ready()
@@ -210,18 +210,19 @@ class Stream {
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
-  readonly #writer = new NewsWriter()
+  readonly #writer: NewsWriter
   /** Of entries that are not pushed: the last one of each. */
-  readonly #tails = new Map<string, number>()
+  readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
   #planned = false
   #ended = false
   #spoke = false
 
-  constructor(number: number, sink: StreamSink<Uint8Array>, peers: Peers) {
+  constructor({ number, format }: FeedRequest, sink: StreamSink<Uint8Array>, peers: Peers) {
     this.number = number
     this.sink = sink
+    this.#writer = new NewsWriter(format)
     this.#peers = peers
   }
 
@@ -273,10 +274,10 @@ class Stream {
       case 'grown': {
         const { sequence } = effect.entry
         if (sequence > upTo) {
-          this.#tails.set(name, sequence)
+          this.#tails.set(name, { sequence, incarnation: effect.incarnation })
           return false
         }
-        writer.grown(name, effect.entry)
+        writer.grown(name, effect.entry, effect.incarnation)
         return true
       }
       case 'assigned':
@@ -304,7 +305,7 @@ class Stream {
 
   #flush(): void {
     if (this.#ended || this.#stalled) return
-    for (const [name, sequence] of this.#tails) this.#writer.tail(name, sequence)
+    for (const [name, { sequence, incarnation }] of this.#tails) this.#writer.tail(name, sequence, incarnation)
     this.#tails.clear()
     if (this.#writer.length > 0) this.#send()
   }

@@ -3,7 +3,7 @@ import type { HostId } from '../../base/ids.ts'
 import type { Peers, StreamCall } from '../../rpc/index.ts'
 import type { InboxRanges, RunningFeed } from '../feed-host.ts'
 import { FEED, WATCH } from './channels.ts'
-import { type Letter, LetterWriter, type News, readNews } from './letters.ts'
+import { type Letter, LetterWriter, NEWS_FORMAT, type News, readNews } from './letters.ts'
 
 /** A feed as it is told from elsewhere. */
 export interface WatchingFeed extends RunningFeed {
@@ -128,7 +128,7 @@ export class FeedWatches {
     const source: Source = { node, number: ++this.#number, call: null, watches: new Set(), letters }
     this.#sources.set(node, source)
     const options = { creditBytes: CREDIT_BYTES, idleMs: IDLE_MS }
-    source.call = this.#options.peers.open(node, FEED, source.number, options, {
+    source.call = this.#options.peers.open(node, FEED, { number: source.number, format: NEWS_FORMAT }, options, {
       chunk: (chunk, bytes) => this.#chunk(source, chunk, bytes),
       ended: () => this.#ended(source),
     })

@@ -239,14 +239,7 @@ export interface FeedAnswer {
 /** What the node's host is told of an applied entry. `name` is `nameOf(start)`. */
 export type Effect =
   /** An entry for an attached session, ready to be pushed. */
-  | {
-      type: 'grown'
-      name: string
-      /** Of the session. Absent in what a leader tells another node. */
-      incarnation?: number
-      entry: FeedEntry
-      bytes: number
-    }
+  | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
   /** An entry of a group for a member whose feed is open. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   | { type: 'attached'; name: string; incarnation: number; connection: string }

@@ -55,10 +55,10 @@ class Apart {
     })
   }
 
-  async attach(inbox: string): Promise<Owner> {
+  async attach(inbox: string, cleanStart = false): Promise<Owner> {
     const attached = await this.front.attach({
       ...{ tenant: TENANT, inbox: inbox as InboxId, connection: `n2/${++this.#connections}`, node: 'n2' },
-      ...{ cleanStart: false, expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
+      ...{ cleanStart, expirySeconds: 3_600, will: null, client: { user: '', address: '', protocol: 5 } },
       limits: { messagesMax: 10_000, bytesMax: 10_000_000, dropPolicy: 'oldest', filtersMax: 10 },
     })
     return attached.owner
@@ -383,4 +383,21 @@ test('a will waits for nobody', async () => {
   await apart.store.detach(owner)
   await apart.settle()
   expect(apart.store.wills.map(({ payload }) => payload)).toEqual(['gone'])
+})
+
+test.each([
+  ['pushed', 0],
+  ['only counted', 600],
+])('entries of an ended session that were %s, and come late, hide nothing of the next one', async (_, before) => {
+  const old = await apart.session('c')
+  await apart.insertAll(old.owner, numbers(before))
+  const arrive = apart.links.hold()
+  await apart.insertAll(old.owner, ['old', 'old'])
+  old.client.feed.close()
+  const owner = await apart.attach('c', true)
+  const client = await apart.open(owner)
+  arrive()
+  await apart.settle()
+  await apart.insertAll(owner, numbers(3))
+  expect(client.seen).toEqual(numbers(3))
 })

@@ -35,10 +35,10 @@ test('news are read back; a payload that several share is there once', () => {
   const writer = new NewsWriter()
   writer.watch('watching', NAME, 'n1/7')
   writer.watch('lost', NAME, '')
-  writer.tail(NAME, 9)
-  writer.grown(NAME, entry(40_000, big))
-  writer.grown(`${NAME}2`, entry(3, big))
-  writer.grown(NAME, entry(40_001, big, { qos: 2, subscriptionIds: [5] }))
+  writer.tail(NAME, 9, 12)
+  writer.grown(NAME, entry(40_000, big), 12)
+  writer.grown(`${NAME}2`, entry(3, big), 12)
+  writer.grown(NAME, entry(40_001, big, { qos: 2, subscriptionIds: [5] }), 12)
   writer.assigned(NAME, 'm', 'n1/7', entry(4, big, { packetId: 0 }))
   writer.attached(NAME, 12, 'n2/1')
   writer.ended(NAME, 12, 'removed')
@@ -60,11 +60,11 @@ test('news are read back; a payload that several share is there once', () => {
   expect(news).toEqual([
     { type: 'watching', name: NAME, connection: 'n1/7' },
     { type: 'lost', name: NAME, connection: '' },
-    { type: 'tail', name: NAME, sequence: 9 },
-    { type: 'grown', name: NAME, entry: entry(40_000, big), bytes: expect.any(Number) },
-    { type: 'grown', name: `${NAME}2`, entry: entry(3, big), bytes: expect.any(Number) },
+    { type: 'tail', incarnation: 12, name: NAME, sequence: 9 },
+    { type: 'grown', incarnation: 12, name: NAME, entry: entry(40_000, big), bytes: expect.any(Number) },
+    { type: 'grown', incarnation: 12, name: `${NAME}2`, entry: entry(3, big), bytes: expect.any(Number) },
     {
-      ...{ type: 'grown', name: NAME, bytes: expect.any(Number) },
+      ...{ type: 'grown', incarnation: 12, name: NAME, bytes: expect.any(Number) },
       entry: entry(40_001, big, { qos: 2, subscriptionIds: [5] }),
     },
     { type: 'assigned', name: NAME, member: 'm', connection: 'n1/7', entry: entry(4, big, { packetId: 0 }) },
@@ -79,7 +79,7 @@ test('nothing to say is a chunk as well', () => {
 
 test('damaged bytes throw, and nothing worse', () => {
   const writer = new NewsWriter()
-  writer.grown(NAME, entry(1))
+  writer.grown(NAME, entry(1), 12)
   writer.assigned(NAME, 'm', 'c', entry(2))
   writer.ended(NAME, 1, 'expired')
   const letters = new LetterWriter()

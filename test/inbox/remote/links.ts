@@ -34,6 +34,7 @@ export class SimLinks {
   readonly #opens = new Set<Open>()
   /** What is under way, by direction. */
   readonly #queues = new Map<string, (() => void)[]>()
+  #held: (() => void)[] | null = null
 
   constructor(times: Times) {
     this.#times = times
@@ -52,7 +53,17 @@ export class SimLinks {
     for (const peers of this.#nodes.values()) for (const other of this.#nodes.keys()) peers.broke(other)
   }
 
+  /** Nothing that is sent from now on arrives, until what this returns is called. */
+  hold(): () => void {
+    const held: (() => void)[] = (this.#held = [])
+    return () => {
+      this.#held = null
+      for (const send of held) send()
+    }
+  }
+
   deliver(from: string, to: string, work: () => void): void {
+    if (this.#held !== null) return void this.#held.push(() => this.deliver(from, to, work))
     const queue = this.#queues.get(`${from}>${to}`) ?? []
     this.#queues.set(`${from}>${to}`, queue)
     queue.push(work)
