@@ -23,9 +23,10 @@ export const STORE_OPTIONS = {
     type: 'integer',
     default: 52 * MIB,
     min: 4 * MIB,
-    max: 56 * MIB,
+    max: 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it.',
+    sentence:
+      'Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it. With gigabytes of queues, 256MiB spare the disk two thirds of its work.',
   },
   hangMs: {
     type: 'integer',

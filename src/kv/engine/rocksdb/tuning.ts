@@ -5,15 +5,15 @@ import { OWN_FAMILY } from './layout.js'
 
 export interface TuningOptions {
   /**
-   * Most bytes of all memtables together, 4 to 56 MiB; the write-ahead log grows to four times of it,
-   * and by what is written during a flush: 228 MiB were seen at the default. Default 52 MiB.
+   * Most bytes of all memtables together, 4 MiB to 1 GiB; the write-ahead log grows to four times of it,
+   * and by what is written during a flush: 228 MiB were seen at the default. Default 52 MiB; what is beyond goes to the queues.
    */
   memtableBytes?: number
   /** Blocks of all families that are kept in memory, with their indexes and filters. Default 64 MiB. */
   cacheBytes?: number
   /** Values that were read lately, ready for the next read. Default 32 MiB. */
   readCacheBytes?: number
-  /** Background threads: one flushes, the others compact, so that a long merge holds no short one up. Default 3. */
+  /** Background threads: one flushes, the others compact, so that long merges hold no short one up. Default 7. */
   threads?: number
 }
 
@@ -43,9 +43,10 @@ const SHARES: Record<Family | typeof OWN_FAMILY, { memtable: number; cache: numb
 }
 
 /**
- * Queues grow everywhere at once, so that each flush meets all of them. Levels then write a message some twenty times
- * over when gigabytes are queued, and stand still while they do; merging runs of like size (universal) writes it half as
- * often, and gives the space of drained queues back as soon. It may need the space of a family twice for a while.
+ * Queues grow everywhere at once, so that each flush meets all of them. Levels stand still while they merge gigabytes; merging runs
+ * of like size (universal) does not, and gives the space of drained queues back as soon. It may need the space of a family twice
+ * for a while. The binding fixes the runs at four, so how often a message is written depends on the size of a flush alone: see
+ * the sizing in deploy/README.md.
  *
  * The log of replicated ranges lives for some 16 MiB each. In levels it got as far as those that are compressed, shortly before
  * it was deleted: a seventh of the CPU of three stores (bench: `ranges throughput`).
@@ -55,19 +56,19 @@ const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft'])
 /**
  * How RocksDB is opened. The binding leaves few choices: memtables of a quarter of `memtableMemoryBudget`, six of them at
  * most, levels compressed from the third on. It ignores a bound on the log, so that RocksDB's own rule holds, four times
- * all memtables of all families: this is what bounds the log under 256 MiB.
+ * all memtables of all families: this is what bounds the log under 256 MiB by default.
  *
  * The log is not compressed: with JSON payloads that halves its bytes for a tenth more CPU, with random ones it saves
  * nothing and costs two thirds more, and the time is the fdatasync's.
  */
 export function openOptions(options: TuningOptions): OpenOptions {
-  const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = 3 } = options
-  assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 56 * MEBIBYTE, 'Memtables are 4 to 56 MiB')
+  const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = 7 } = options
+  assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 1024 * MEBIBYTE, 'Memtables are 4 MiB to 1 GiB')
   const columns: Record<string, ColumnOptions> = {}
   for (const [name, share] of Object.entries(SHARES)) {
     columns[name] = {
       compaction: UNIVERSAL.has(name) ? 'universal' : 'level',
-      memtableMemoryBudget: Math.floor((memtableBytes * share.memtable * MEMTABLES_PER_BUDGET) / MEMTABLES),
+      memtableMemoryBudget: Math.floor((partOf(memtableBytes, name as Family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
       compression: false,
       cacheSize: Math.max(MEBIBYTE / 4, Math.floor(cacheBytes * share.cache)),
       cacheIndexAndFilterBlocks: true,
@@ -79,5 +80,10 @@ export function openOptions(options: TuningOptions): OpenOptions {
 
 /** Bytes of a family that are flushed together: about as much is in memory only. */
 export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: Family): number {
-  return Math.floor((memtableBytes * SHARES[family].memtable * MEMTABLES_FLUSHED) / MEMTABLES)
+  return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
+}
+
+function partOf(memtableBytes: number, family: keyof typeof SHARES): number {
+  const shared = Math.min(memtableBytes, MEMTABLE_BYTES)
+  return shared * SHARES[family].memtable + (family === 'inbox' ? memtableBytes - shared : 0)
 }
