@@ -7,7 +7,7 @@ import { chmodSync, writeFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { build } from 'rolldown'
 
-const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/lmdb/worker']
+const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
 /** They look for their binaries beside themselves. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */

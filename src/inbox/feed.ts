@@ -220,7 +220,8 @@ export class QueueFeed implements Feed, WatchingFeed {
       const first = this.#ahead.peek()
       if (first === undefined || first.entry.sequence > this.#next) {
         this.#reading = true
-        this.#host.pages.add({ tenant: this.owner.tenant, begin: (done) => this.#read(done) })
+        const source = this.#host.ranges.leader(this.key)
+        this.#host.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
         break
       }
       this.#ahead.shift()

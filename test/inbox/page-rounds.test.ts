@@ -13,7 +13,7 @@ function setup(...names: string[]) {
       asked.set(name, done)
       return 100
     }
-    rounds.add({ tenant: name[0]!, begin })
+    rounds.add({ tenant: name[0]!, source: name.endsWith('far') ? 'n2' : 'n1', begin })
   }
   const answer = (...which: string[]) => {
     for (const name of which) asked.get(name)!()
@@ -34,4 +34,14 @@ test('a range that does not answer holds others up for a moment, and its late an
   await world.run(5)
   answer('a1', 'a2')
   expect(begun()).toBe('a1 a2 a3 a4')
+})
+
+test('a node that owes much is asked for more only as it answers, and others go on', async () => {
+  const names = (suffix: string) => Array.from({ length: 30 }, (_, i) => `a${i}${suffix}`)
+  const { world, answer, begun } = setup(...names('far'), ...names('').slice(0, 10))
+  await world.run(1_000)
+  expect(begun().split(' ')).toHaveLength(20 + 10)
+  answer('a0far')
+  await world.run(1_000)
+  expect(begun().split(' ').slice(30)).toEqual(['a20far'])
 })

@@ -6,7 +6,7 @@ import { Draft } from './draft.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
 import { enter, exit, fence, routed } from './nodes.ts'
 import { receive, refuse, release } from './qos2.ts'
-import { query } from './query.ts'
+import { query, scanOf } from './query.ts'
 import { insert, received, trim } from './queue.ts'
 import { cutNear } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
@@ -28,6 +28,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   cutNear,
   mutate,
   query,
+  scanOf,
   due: dueCommands,
   nextDueMs: nextDue,
   merge: mergeIndexes,

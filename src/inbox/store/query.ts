@@ -1,5 +1,6 @@
 /** Reads: heads, pages of a queue, lists. Bounded answers that say where to go on. */
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
+import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription } from '../contract.ts'
 import type { Answer, Query } from './command.ts'
@@ -66,13 +67,20 @@ function nodesOf(key: Uint8Array, { attached }: Tally, reader: Reader): string[]
   return [...new Set(online.map(({ node }) => node))]
 }
 
-function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reader): Answer {
+/** Queues may be far larger than memory. */
+export function scanOf(request: Query): Scan | null {
+  if (request.type !== 'entries') return null
   const { key, incarnation, from, to, limit, bytesMax } = request
   const prefix = partStart(key, incarnation, PART_ENTRY)
+  return { start: sequenceKey(prefix, from), end: sequenceKey(prefix, to + 1), keysMax: limit, bytesMax }
+}
+
+function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reader): Answer {
+  const { to, limit, bytesMax } = request
   const sequences: number[] = []
   const values: Uint8Array[] = []
   let bytes = 0
-  const cursor = reader.cursor({ start: sequenceKey(prefix, from), end: sequenceKey(prefix, to + 1) })
+  const cursor = reader.cursor(scanOf(request)!)
   try {
     while (cursor.next()) {
       const sequence = sequenceOf(cursor.key)

@@ -12,6 +12,8 @@ export interface Engine {
   get(family: Family, key: Uint8Array): Uint8Array | undefined
   /** Opens a cursor over [start, end); it sees the state of the moment it was opened. Close it. */
   cursor(family: Family, bounds: Bounds): Cursor
+  /** Brings keys from the disk into memory, so that a cursor does not wait for them. Never rejects. Null: not worth it. */
+  prefetch?(family: Family, scan: Scan): Promise<void> | null
   /**
    * Lands all writes of the batch or none, in the order of the calls; they are readable when it resolves, and durable
    * as {@link Batch.sync} says. A rejection means that the disk failed: the engine takes no further batch.
@@ -35,6 +37,14 @@ export const FAMILIES: readonly Family[] = ['raft', 'meta', 'dist', 'inbox', 're
 export interface Bounds {
   start?: Uint8Array | undefined
   end?: Uint8Array | undefined
+}
+
+/** The first keys of [start, end), until there are so many, or their values have so many bytes. */
+export interface Scan {
+  start: Uint8Array
+  end: Uint8Array
+  keysMax: number
+  bytesMax: number
 }
 
 /** Positions in key order. `key` and `value` are valid while `valid` is true, until the next move. */

@@ -1,4 +1,4 @@
-import type { Bounds, Cursor, Write } from '../engine/engine.ts'
+import type { Bounds, Cursor, Scan, Write } from '../engine/engine.ts'
 
 /** Services that keep state in ranges, each in a family of its own; `cluster` is the `meta` range. The order is on the wire. */
 export const SERVICE_NAMES = ['dist', 'inbox', 'retain', 'cluster'] as const
@@ -34,6 +34,8 @@ export interface Coprocessor<Command, Response, Query, Answer, Effect> {
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
   /** Read only; pages by itself: an answer is bounded in bytes and carries where to go on. */
   query(query: Query, reader: Reader, context: QueryContext): Answer
+  /** What that query will walk over, where that may have been on the disk for long: it is prefetched. Null = nothing. */
+  scanOf?(query: Query): Scan | null
   /**
    * What is due on the leader (expiry, wills), read from the time index: proposed like any other batch. It may come a
    * second time, from the next leader or before the first was applied, so {@link mutate} checks that it still is due. At

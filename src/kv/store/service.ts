@@ -15,6 +15,7 @@ import { RangeHost } from './host.ts'
 import type { Hosted } from './hosted.ts'
 import { NewcomerHost, newcomerRecord } from './newcomer.ts'
 import { absorbedBy, isNeeded, isOutgrown } from './overlap.ts'
+import { whenPrefetched } from './prefetch.ts'
 import { lackOfSpace } from './pressure.ts'
 import { type Absorption, encodeGone, type Gone, LOSS_KEY, type NewcomerRecord } from './raft-schema.ts'
 import { RangeLog } from './range-log.ts'
@@ -320,7 +321,8 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   query(_store: string, request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
-    this.#context.schedule(() => this.#query(request, answer))
+    const read = () => this.schedule(() => this.#query(request, answer))
+    whenPrefetched(this.#context.engine, this.coprocessor, request.query, read)
   }
 
   landscape(): readonly RangeDescriptor[] {
@@ -336,10 +338,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     const refusal =
       this.#context.refusal() ?? (host === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
     if (refusal !== null) return answer(refusal, null)
-    const run = (error: BrokerError | null) => {
-      if (error !== null) answer(error, null)
-      else this.#read(host!, request, answer)
-    }
+    const run = (error: BrokerError | null) => (error ? answer(error, null) : this.#read(host!, request, answer))
     if (!request.linearizable || host!.read(run)) run(null)
     else this.#context.wake(host!)
   }

@@ -401,3 +401,17 @@ test.each([
   await apart.insertAll(owner, numbers(3))
   expect(client.seen).toEqual(numbers(3))
 })
+
+test('a page that has to come from the disk holds no insert up', async () => {
+  const owner = await apart.attach('c')
+  await apart.insertAll(owner, numbers(3))
+  let arrive = () => {}
+  const fetched = new Promise<void>((resolve) => (arrive = resolve))
+  Object.assign(apart.store.engine, { prefetch: () => fetched })
+  const client = await apart.open(owner)
+  await apart.insertAll(owner, ['3'])
+  expect(client.seen).toEqual([])
+  arrive()
+  await apart.settle()
+  expect(client.seen).toEqual(numbers(4))
+})

@@ -18,12 +18,14 @@ import {
   type EngineStats,
   FAMILIES,
   type Family,
+  type Scan,
 } from '../engine.ts'
 import { RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase } from './database.ts'
 import { OWN_FAMILY, STATE_VERSION } from './layout.js'
 import { type FamilyFiles, Manifest } from './manifest.ts'
 import { loadBinding } from './platform.ts'
+import { Prefetcher } from './prefetcher.ts'
 import { FamilyCache, ReadCache } from './read-cache.ts'
 import { SharedSweep } from './sweep.ts'
 import { openOptions, type TuningOptions } from './tuning.ts'
@@ -43,10 +45,13 @@ export interface RocksOptions {
   clock?: Clock
   /** Unused bytes of shared values at which they are swept up. Default 64 MiB. */
   sharedSlackBytes?: number
+  /** Bytes of a family's files from which on scans are prefetched: less is in the system's cache, or soon. Default 256 MiB. */
+  prefetchFromBytes?: number
 }
 
-/** Default of the tuning option. */
+/** Defaults of the options. */
 const READ_CACHE_BYTES = 32 * 1024 * 1024
+const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
 /** Values that several keys share, kept for the next of the keys. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 /** Longest sleep of a reader while a batch lands in steps; it looks again then. */
@@ -72,6 +77,8 @@ export class RocksEngine implements Engine {
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
   readonly #sweep: SharedSweep
   readonly #writeback: Writeback
+  readonly #prefetcher: Prefetcher
+  readonly #prefetchFromBytes: number
   readonly #cursors = new Set<RocksCursor>()
   #closing: Promise<void> | null = null
   /** The database is closed, or about to be: a read would end the process. */
@@ -90,6 +97,8 @@ export class RocksEngine implements Engine {
     this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
     const { hangMs, fatal, path, clock = systemClock } = parts.options
     this.#writeback = new Writeback({ folder: join(path, 'rocksdb'), clock })
+    this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
+    this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
     this.#commit = new GroupCommit({
       ...{
         writer: parts.writer,
@@ -172,6 +181,11 @@ export class RocksEngine implements Engine {
     return cursor
   }
 
+  prefetch(family: Family, scan: Scan): Promise<void> | null {
+    const inFiles = this.#watch.seen[family]?.bytes ?? 0
+    return inFiles < this.#prefetchFromBytes ? null : this.#prefetcher.prefetch(family, scan)
+  }
+
   write(batch: Batch): Promise<void> {
     return this.#commit.write(batch)
   }
@@ -223,6 +237,7 @@ export class RocksEngine implements Engine {
     await this.#commit.close()
     this.#watch.stop()
     await this.#writeback.stop()
+    await this.#prefetcher.close()
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
