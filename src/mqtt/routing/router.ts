@@ -25,6 +25,7 @@ import type { Retain } from '../../retain/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../connection/tenant-traffic.ts'
 import type { Unfinished } from '../session/share.ts'
+import { Backlog } from './backlog.ts'
 import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess, retainExcess } from './fanout-limits.ts'
@@ -71,6 +72,7 @@ export class Router {
   readonly #topics: TopicCache
   readonly #stored = new Publication()
   readonly #groups: GroupDelivery
+  readonly #backlog = new Backlog()
 
   constructor(parts: RouterParts) {
     this.#parts = parts
@@ -300,7 +302,7 @@ export class Router {
     const { inboxes, groups } = entry
     // QoS 0 that goes past the log waits for no range, which may be out of reach.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
-    const stored = isLogged ? waiter.storing(targets.length, publication.payloadBytes) : null
+    const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received }, (error, results) => {
       if (results !== null) this.#checkResults(tenant, message, targets, results, { inboxes, groups })
       for (let i = 0; i < (results?.length ?? 0); i++) {
@@ -398,7 +400,7 @@ export class Router {
     }
     const full = bytes === 0 ? null : retainExcess(use, bytes)
     if (full !== null) return fail(full)
-    const stored = waiter.storing(1, bytes)
+    const stored = waiter.storing(this.#backlog, tenant, 1, bytes)
     void this.#parts.retain
       .set(tenant, publication.message(), options)
       .then(() => {

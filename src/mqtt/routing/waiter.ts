@@ -1,4 +1,6 @@
+import type { TenantId } from '../../base/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import type { Backlog } from './backlog.ts'
 
 /** `matched` counts receivers, 0 = nobody. */
 export type Published = (error: Error | null, matched: number) => void
@@ -7,6 +9,8 @@ export type Published = (error: Error | null, matched: number) => void
 export interface Source {
   requestBegan(size: number): void
   requestEnded(size: number): void
+  block(): void
+  unblock(): void
 }
 
 /**
@@ -49,15 +53,22 @@ export class Waiter {
   }
 
   /**
-   * Who waits for no answer is read no faster than its messages are stored: all tenants share the queue of a range.
+   * Who waits for no answer, or whose tenant has much under way, is read no faster than its messages are stored: all tenants
+   * share the queue of a range.
    * @returns called when these commands are done, or given up
    */
-  storing(commands: number, payloadBytes: number): () => void {
+  storing(backlog: Backlog, tenant: TenantId, commands: number, payloadBytes: number): () => void {
     const source = this.#source
-    if (this.waits || source === null) return ignore
+    if (source === null) return ignore
     const size = commands + (payloadBytes >> 10)
-    source.requestBegan(size)
-    return () => source.requestEnded(size)
+    const isOver = backlog.add(tenant, size)
+    if (isOver) source.block()
+    if (!this.waits) source.requestBegan(size)
+    return () => {
+      backlog.remove(tenant, size)
+      if (!this.waits) source.requestEnded(size)
+      if (isOver) source.unblock()
+    }
   }
 
   close(): void {
