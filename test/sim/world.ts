@@ -28,6 +28,7 @@ export class World {
   #elapsedMs = 0
   #deferred: (() => void)[] = []
   #deferredAt = 0
+  #spends = false
   #error: { cause: unknown } | null = null
 
   constructor(options: WorldOptions) {
@@ -48,7 +49,17 @@ export class World {
 
   /** Runs `callback` after what runs now, without time passing: the production's setImmediate. */
   readonly defer = (callback: () => void): void => {
-    this.#deferred.push(callback)
+    if (this.#spends) this.#timers.add(this.#elapsedMs, callback)
+    else this.#deferred.push(callback)
+  }
+
+  /**
+   * What runs now takes time, on the one core of this world: all else is late by it. From then on what is deferred stands behind
+   * what has come due, as in an event loop.
+   */
+  spend(ms: number): void {
+    this.#spends = true
+    this.#elapsedMs += ms
   }
 
   /** Lets the wall clock jump; the monotonic clock goes on as if nothing had been. */
