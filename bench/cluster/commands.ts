@@ -30,11 +30,10 @@ interface Scenario {
   about: string
   scenario: ScenarioName
   defaults: Partial<Spec>
-  spread?: boolean
   kill?: boolean
 }
 
-/** With the goals' loads. */
+/** With the goals' loads, each on three ranges a service that different nodes lead. */
 const scenarios: Scenario[] = [
   {
     ...{ name: 'pairs', about: 'publishers on one node, their subscribers on another', scenario: 'pairs' },
@@ -46,7 +45,7 @@ const scenarios: Scenario[] = [
   },
   {
     ...{ name: 'offline-acks', about: 'QoS 1 to absent persistent sessions on three disks', scenario: 'offline-acks' },
-    ...{ defaults: { placing: 'spread', payload: 256 }, spread: true },
+    defaults: { placing: 'spread', payload: 256 },
   },
   {
     ...{
@@ -62,11 +61,11 @@ const scenarios: Scenario[] = [
       about: 'offline-acks at 5,000/s on all nodes but the last, which is killed',
       scenario: 'offline-acks',
     },
-    ...{ defaults: { placing: 'survivors', rate: 5_000, seconds: 10 }, spread: true, kill: true },
+    ...{ defaults: { placing: 'survivors', rate: 5_000, seconds: 10 }, kill: true },
   },
   {
     ...{ name: 'flood', about: 'pairs that saturate nodes for minutes: elections and suspicions', scenario: 'pairs' },
-    ...{ defaults: { placing: 'spread', seconds: 300 }, spread: true },
+    defaults: { placing: 'spread', seconds: 300 },
   },
 ]
 
@@ -96,7 +95,7 @@ export function clusterCommands(parent: Command): void {
     .action(async (given: Given) => show(await subscriptions({ ...flockOf(given), count: given.count }, log)))
 }
 
-async function run({ name, scenario, defaults, spread = false, kill = false }: Scenario, given: Given): Promise<void> {
+async function run({ name, scenario, defaults, kill = false }: Scenario, given: Given): Promise<void> {
   const { qos, rate, connections, inFlight, seconds, warmup, sessions, payload } = given
   const own = { qos, rate, connections, inFlight, seconds, warmup, sessions, payload }
   const spec = completeSpec(scenario, {
@@ -105,7 +104,7 @@ async function run({ name, scenario, defaults, spread = false, kill = false }: S
   })
   const title = `cluster ${name}, ${given.nodes} nodes: ${describeSpec(spec)}`
   log(title)
-  const options = { ...flockOf(given), spec, spread: spread && given.spread }
+  const options = { ...flockOf(given), spec, spread: given.spread }
   const killAfterSeconds = kill ? KILL_AFTER_SECONDS : null
   const onLine = (line: Parameters<typeof progressLine>[0]) => {
     if (!given.quiet) log(progressLine(line))
