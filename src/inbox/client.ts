@@ -185,7 +185,7 @@ export class InboxClient implements Inbox {
     this.#observer.feedOf(owner)?.close()
     this.#confirms.flush(owner)
     const members = this.#observer.members.get(name)
-    if (members?.connection === owner.connection) for (const group of [...members.feeds]) group.close()
+    if (members?.owner.connection === owner.connection) for (const group of [...members.feeds]) group.close()
     const outcome = await this.#attaching.detach({ type: 'detach', ...fence, expirySeconds, discardWill, sentUpTo })
     if (outcome === 'conflict') throw conflict(owner)
   }
@@ -452,9 +452,9 @@ export class InboxClient implements Inbox {
   #gateOf(member: Owner): MemberGate<GroupFeed> {
     const session = nameOf(startOf(member))
     const known = this.#observer.members.get(session)
-    if (known?.connection === member.connection) return known
+    if (known?.owner.connection === member.connection) return known
     known?.lost('taken-over')
-    const gate = new MemberGate<GroupFeed>(member.connection)
+    const gate = new MemberGate<GroupFeed>(member)
     this.#observer.members.set(session, gate)
     return gate
   }

@@ -1,4 +1,4 @@
-import type { FeedSink } from './contract.ts'
+import type { FeedSink, Owner } from './contract.ts'
 
 interface MemberFeed {
   lost(reason: Parameters<FeedSink['lost']>[0]): void
@@ -9,13 +9,13 @@ interface MemberFeed {
  * is owed, so that none is given out that another group still uses.
  */
 export class MemberGate<Feed extends MemberFeed> {
-  readonly connection: string
+  readonly owner: Owner
   readonly feeds = new Set<Feed>()
   readonly #opening = new Set<Feed>()
   #waiting: (() => void)[] = []
 
-  constructor(connection: string) {
-    this.connection = connection
+  constructor(owner: Owner) {
+    this.owner = owner
   }
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {

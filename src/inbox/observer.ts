@@ -23,6 +23,7 @@ type StoredStats = Omit<
 >
 /** Never rejects. */
 type Confirm = (key: Uint8Array, number: number) => Promise<void>
+type Claim = Extract<News, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /** The node's side of the inbox ranges: hands what was applied to the feeds that are open here, and to the world. */
@@ -195,7 +196,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 
-  #apply(effect: Exclude<Effect, CountEffect | NodeEffect> | Grown, leader: boolean): void {
+  #apply(effect: Exclude<Effect, CountEffect | NodeEffect> | Grown | Claim, leader: boolean): void {
     switch (effect.type) {
       case 'freed':
         return this.freed(effect.name)
@@ -216,9 +217,9 @@ export class InboxObserver implements RangeObserver<Effect> {
         return
       case 'attached': {
         const feed = this.feeds.get(effect.name)
-        if (feed !== undefined && feed.owner.connection !== effect.connection) feed.lost('taken-over')
+        if (feed !== undefined && displaces(effect, feed.owner)) feed.lost('taken-over')
         const gate = this.members.get(effect.name)
-        if (gate !== undefined && gate.connection !== effect.connection) gate.lost('taken-over')
+        if (gate !== undefined && displaces(effect, gate.owner)) gate.lost('taken-over')
         return
       }
       default:
@@ -273,6 +274,13 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#drops += effect.drops
     this.#wills += effect.wills
   }
+}
+
+/** A replica that is behind, or a slow link, tells of connections that came before the owner. Older builds name no attachment. */
+function displaces({ connection, incarnation, attachment }: Claim, owner: Owner): boolean {
+  if (connection === owner.connection) return false
+  if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
+  return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
 /** What a feed on another node may wait for. */

@@ -411,7 +411,10 @@ const news: EachType<News> = {
     { type: 'assigned', name, member: 'c2', connection: 'x2', entry },
     '0104057400633100026332027832ac02262d0205ac0201054318bcfe568000000000012c00030002000000020000612f62703101016869',
   ],
-  attached: [{ type: 'attached', name, incarnation: 300, connection: 'x1' }, '0105057400633100ac02027831'],
+  attached: [
+    { type: 'attached', name, incarnation: 300, connection: 'x1', attachment: undefined },
+    '0105057400633100ac02027831',
+  ],
   ended: [{ type: 'ended', name, ...ended }, '0106057400633100ac0202'],
 }
 const newsOf = (format: number): Format<News> => ({
@@ -426,6 +429,9 @@ frozen("news of a range's leader", newsOf(1), news)
 frozen('news in format 2', newsOf(2), {
   tail: [{ ...news.tail[0], incarnation: 7 }, '0202057400633100ac0207'],
   grown: [{ ...news.grown[0], incarnation: 7 }, `02${news.grown[1].slice(2)}07`],
+})
+frozen('news in format 3', newsOf(3), {
+  attached: [{ ...news.attached[0], attachment: 7 }, `03${news.attached[1].slice(2)}07`],
 })
 const asking = onChannel({ ...FEED.request })
 frozen('who asks for news', { ...asking, encode: null }, { first: [{ number: 2 ** 40, format: 1 }, '010000000000'] })
@@ -443,7 +449,7 @@ function writeNews(writer: NewsWriter, each: News): void {
     case 'assigned':
       return writer.assigned(each.name, each.member, each.connection, each.entry)
     case 'attached':
-      return writer.attached(each.name, each.incarnation, each.connection)
+      return writer.attached(each.name, each.incarnation, each.connection, each.attachment ?? 1)
     case 'ended':
       return writer.ended(each.name, each.incarnation, each.reason)
   }

@@ -5,7 +5,7 @@
  *     news:    format u8 | (type u8 | name | fields)...                      a chunk of the stream back
  *
  * From format 2 of news on, `tail` and `grown` end with the incarnation of their session: they may come when the next session of
- * that name has begun, whose sequences are the same.
+ * that name has begun, whose sequences are the same. Format 3 names the attachment as well, where a session is claimed.
  *
  * Hot path: an entry that is pushed is written once, and what several queues get of one message once a chunk.
  */
@@ -42,12 +42,12 @@ export type News =
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
-  | { type: 'attached'; name: string; incarnation: number; connection: string }
+  | { type: 'attached'; name: string; incarnation: number; connection: string; attachment: number | undefined }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
 const LETTERS_FORMAT = 1
 /** The newest one. A stream has the newest that both its nodes know. */
-export const NEWS_FORMAT = 2
+export const NEWS_FORMAT = 3
 const LETTERS = ['watch', 'unwatch', 'limit', 'pass'] as const
 const NEWS = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
@@ -159,10 +159,11 @@ export class NewsWriter {
     this.#entry(entry)
   }
 
-  attached(name: string, incarnation: number, connection: string): void {
+  attached(name: string, incarnation: number, connection: string, attachment: number): void {
     this.#begin('attached', name)
     this.#writer.varint(incarnation)
     this.#writer.text(connection)
+    if (this.#format >= 3) this.#writer.varint(attachment)
   }
 
   ended(name: string, incarnation: number, reason: EndedEffect['reason']): void {
@@ -218,8 +219,10 @@ function readOne(reading: Reading, format: number, values: { last: Uint8Array | 
     }
     case 'assigned':
       return { type, name, member: reading.text(), connection: reading.text(), entry: readEntry(reading, values) }
-    case 'attached':
-      return { type, name, incarnation: reading.varint(), connection: reading.text() }
+    case 'attached': {
+      const [incarnation, connection] = [reading.varint(), reading.text()]
+      return { type, name, incarnation, connection, attachment: format >= 3 ? reading.varint() : undefined }
+    }
     case 'ended':
       return { type, name, incarnation: reading.varint(), reason: oneOf(REASONS, reading.u8()) }
     default:

@@ -284,7 +284,7 @@ class Stream {
         writer.assigned(name, effect.member, effect.connection, effect.entry)
         return true
       case 'attached':
-        writer.attached(name, effect.incarnation, effect.connection)
+        writer.attached(name, effect.incarnation, effect.connection, effect.attachment)
         return false
       default:
         writer.ended(name, effect.incarnation, effect.reason)

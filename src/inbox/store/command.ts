@@ -242,7 +242,8 @@ export type Effect =
   | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
   /** An entry of a group for a member whose feed is open. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
-  | { type: 'attached'; name: string; incarnation: number; connection: string }
+  /** That connection has the session, or waits for it: any other one up to this attachment is to give it up. */
+  | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** Nobody has the session any more. */
   | { type: 'freed'; name: string }
   | EndedEffect

@@ -34,8 +34,7 @@ export function attach(draft: Draft, command: AttachCommand): AttachedAnswer | '
   if (before?.connection === command.connection) return answer(draft, box, before, null, null)
   if (before?.attached && isElsewhere(draft, before, command)) {
     // Its connection hears of it, where it still can.
-    const { incarnation } = before
-    draft.effects.push({ type: 'attached', name: box.name, incarnation, connection: command.connection })
+    claim(draft, box, before, command)
     return 'held'
   }
   const previous = before?.attached ? { connection: before.connection, node: before.node } : null
@@ -49,13 +48,12 @@ export function attach(draft: Draft, command: AttachCommand): AttachedAnswer | '
     session = create(draft, box, command)
   }
   setOwner(draft, box, session, command)
-  draft.effects.push({
-    type: 'attached',
-    name: box.name,
-    incarnation: session.incarnation,
-    connection: command.connection,
-  })
+  claim(draft, box, session, command)
   return answer(draft, box, session, ended, previous)
+}
+
+function claim(draft: Draft, { name }: Box, { incarnation, attachment }: Session, { connection }: AttachCommand): void {
+  draft.effects.push({ type: 'attached', name, incarnation, attachment, connection })
 }
 
 /** A node that may still act on the session has it: it gives it up, or is fenced, before another one gets it. */

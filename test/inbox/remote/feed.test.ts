@@ -415,3 +415,16 @@ test('a page that has to come from the disk holds no insert up', async () => {
   await apart.settle()
   expect(client.seen).toEqual(numbers(4))
 })
+
+test.each([false, true])('late news of a connection do not end the one after it (clean start: %s)', async (clean) => {
+  const old = await apart.session('c')
+  const arrive = apart.links.hold()
+  old.client.feed.close()
+  await apart.attach('c')
+  const owner = await apart.attach('c', clean)
+  const client = await apart.open(owner)
+  arrive()
+  await apart.settle()
+  await apart.insertAll(owner, numbers(3))
+  expect([client.lostBy, client.seen]).toEqual([null, numbers(3)])
+})

@@ -40,7 +40,7 @@ test('news are read back; a payload that several share is there once', () => {
   writer.grown(`${NAME}2`, entry(3, big), 12)
   writer.grown(NAME, entry(40_001, big, { qos: 2, subscriptionIds: [5] }), 12)
   writer.assigned(NAME, 'm', 'n1/7', entry(4, big, { packetId: 0 }))
-  writer.attached(NAME, 12, 'n2/1')
+  writer.attached(NAME, 12, 'n2/1', 4)
   writer.ended(NAME, 12, 'removed')
   const bytes = writer.finish()
   expect(bytes.length).toBeLessThan(3_600)
@@ -68,7 +68,7 @@ test('news are read back; a payload that several share is there once', () => {
       entry: entry(40_001, big, { qos: 2, subscriptionIds: [5] }),
     },
     { type: 'assigned', name: NAME, member: 'm', connection: 'n1/7', entry: entry(4, big, { packetId: 0 }) },
-    { type: 'attached', name: NAME, incarnation: 12, connection: 'n2/1' },
+    { type: 'attached', name: NAME, incarnation: 12, connection: 'n2/1', attachment: 4 },
     { type: 'ended', name: NAME, incarnation: 12, reason: 'removed' },
   ])
 })
