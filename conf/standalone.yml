@@ -29,7 +29,7 @@ store:
   # Memory for blocks that were read from disk (RocksDB only). (bytes from 4MiB to 1024GiB)
   #cacheBytes: 64MiB
   # Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it. With
-  # gigabytes of queues, 256MiB spare the disk two thirds of its work. (bytes from 4MiB to 1GiB)
+  # gigabytes of queues, 256MiB spare the disk half of its work. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
   # A write that waits longer for the disk makes the node not ready, and it refuses what needs space. (an
   # integer from 100 to 600000 ms)

@@ -26,7 +26,7 @@ export const STORE_OPTIONS = {
     max: 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it. With gigabytes of queues, 256MiB spare the disk two thirds of its work.',
+      'Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it. With gigabytes of queues, 256MiB spare the disk half of its work.',
   },
   hangMs: {
     type: 'integer',
