@@ -12,7 +12,6 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { builtMain } from '../build.ts'
@@ -180,13 +179,11 @@ test('a write that hangs: what needs space is refused, then served again', async
 })
 
 describe('a disk that lost something', () => {
-  /** A node killed after `publishes` acknowledged ones, whose side file has caught up with the log. */
+  /** A node killed after `publishes` acknowledged ones. */
   async function killed(publishes: number): Promise<ProcessNode> {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'])
     const talker = await withQueue(node)
     for (let id = 1; id <= publishes; id++) expect(await publish(talker, id, `${id}`)).toBe(0)
-    // The side file is written at most every 100 ms.
-    await delay(300)
     await node.kill()
     return node
   }

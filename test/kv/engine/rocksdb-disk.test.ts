@@ -121,17 +121,16 @@ describe('the side file', () => {
     await (await open(path)).close()
   })
 
-  test('follows while batches are written, without a close', async () => {
+  test('has each durable batch by the time that it is answered, without a close', async () => {
     const path = newFolder(MEMORY)
     const engine = await open(path)
-    for (let n = 1; ; n++) {
+    for (let n = 1; n <= 20; n++) {
       await put(engine, n)
       // The higher of both slots: a copy must not hold up what the engine writes.
       copyFileSync(join(path, 'durable'), join(path, 'copy'))
       const copy = readFileSync(join(path, 'copy'))
       const numbers = [0, 512].filter((at) => copy.length > at + 8).map((at) => Number(copy.readBigUInt64LE(at)))
-      expect(Math.max(...numbers)).toBeLessThanOrEqual(n)
-      if (Math.max(...numbers) > 10) break
+      expect(Math.max(...numbers)).toBe(n)
     }
     await engine.close()
   })

@@ -13,7 +13,7 @@ const MARK = 0x464d5131
  * The number of a batch that is durable for certain, beside the database: a database that opens with a lower one has
  * lost writes, which RocksDB does not tell when it cuts a damaged log.
  *
- * Two slots, written in turn: the valid one with the higher number counts.
+ * Two slots, of which the one that was synced last is left alone: the valid one with the higher number counts.
  */
 export class SideFile {
   #file
@@ -39,13 +39,21 @@ export class SideFile {
    * @param {number} number
    */
   write(number) {
+    this.note(number)
+    fdatasyncSync(this.#file)
+    this.#turn = 1 - this.#turn
+  }
+
+  /**
+   * Waits for no disk: the number outlives the process, though not the machine.
+   * @param {number} number
+   */
+  note(number) {
     const slot = Buffer.alloc(SLOT_BYTES)
     slot.writeBigUInt64LE(BigInt(number), 0)
     slot.writeUInt32LE(MARK, 8)
     slot.writeUInt32LE(crc32(slot.subarray(0, 12)), 12)
     writeSync(this.#file, slot, 0, SLOT_BYTES, this.#turn * SLOT_DISTANCE)
-    fdatasyncSync(this.#file)
-    this.#turn = 1 - this.#turn
     this.number = number
   }
 

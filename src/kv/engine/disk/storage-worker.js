@@ -29,7 +29,7 @@ import { SideFile } from './side-file.js'
  *   | { type: 'failed', message: string } | { type: 'closed' }} Reply
  */
 
-/** Least time between two writes of the side file. */
+/** Least time between two syncs of the side file. */
 const SIDE_FILE_MS = 100
 
 export class StorageWorker {
@@ -111,7 +111,10 @@ export class StorageWorker {
   #land({ buffer, bytes, first, count, sync }) {
     this.#lander.land(new Uint8Array(buffer, 0, bytes), first, sync)
     this.#landed = first + count - 1
-    if (sync) this.#durable = this.#landed
+    if (sync) {
+      this.#durable = this.#landed
+      this.#side?.note(this.#durable)
+    }
     this.#post({ type: 'landed', durable: this.#durable, syncs: this.#lander.syncs, buffer }, [buffer])
     if (sync) this.#noteDurable()
   }
