@@ -47,7 +47,9 @@ class Families implements MetricSink {
   }
 
   gauge(name: string, help: string, value: number, labels?: MetricLabels): void {
-    this.#family(name, help, 'gauge').add(`${name}${textOf(labels)} ${numeral(value)}\n`)
+    // Prometheus keeps this label for summaries.
+    const type = labels?.quantile === undefined ? 'gauge' : 'summary'
+    this.#family(name, help, type).add(`${name}${textOf(labels)} ${numeral(value)}\n`)
   }
 
   histogram(name: string, help: string, value: Histogram, labels?: MetricLabels): void {

@@ -85,6 +85,7 @@ test('the process and its event loop have figures, and a second scrape works too
   const { body } = await get('/metrics')
   expect(body).toMatch(/^process_resident_memory_bytes \d+/m)
   expect(body).toMatch(/^process_cpu_seconds_total [\d.]+/m)
+  expect(body).toContain('# TYPE flockmq_event_loop_delay_seconds summary\n')
   const quantile = (name: string) => {
     return Number(new RegExp(`flockmq_event_loop_delay_seconds{quantile="${name}"} (\\S+)`).exec(body)?.[1])
   }
