@@ -96,8 +96,8 @@ export class Flock {
   }
 
   /** The sum over running nodes of a figure, and of those of its labels that hold `labels`. */
-  async metric(name: string, labels = ''): Promise<number> {
-    const pages = await Promise.all(this.running.map((node) => this.#text(node, '/metrics')))
+  async metric(name: string, labels = '', nodes = this.running): Promise<number> {
+    const pages = await Promise.all(nodes.map((node) => this.#text(node, '/metrics')))
     let sum = 0
     for (const page of pages) {
       for (const line of page.split('\n')) {

@@ -25,7 +25,8 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
     const run = randomBytes(3).toString('hex')
     if (spread) await flock.spread(run)
     say(`ready: ${(await flock.ranges()).map(({ id, leader }) => `${id} ${leader}`).join(', ')}`)
-    const before = await account(flock)
+    const staying = killAfterSeconds === null ? flock.nodes : flock.nodes.slice(0, -1)
+    const before = await account(flock, staying)
     const rssBefore = memory(flock)
     let killed = false
     const measured = await generate(
@@ -40,7 +41,7 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
       },
       { run, shared: true },
     )
-    const after = await account(flock)
+    const after = await account(flock, staying)
     const rss = memory(flock)
     const extra = { ...measured.extra }
     for (const [name, value] of Object.entries(after)) extra[name] = value - before[name as keyof typeof before]
@@ -128,11 +129,11 @@ export async function subscriptions(
 }
 
 /** Of what there should be none, or little. */
-async function account(flock: Flock) {
+async function account(flock: Flock, nodes: Flock['nodes']) {
   return {
-    terms: await flock.metric('flockmq_range_term'),
-    suspicions: await flock.metric('flockmq_cluster_state_changes_total', 'state="suspect"'),
-    crossings: await flock.metric('flockmq_deliver_sent_total'),
+    terms: await flock.metric('flockmq_range_term', '', nodes),
+    suspicions: await flock.metric('flockmq_cluster_state_changes_total', 'state="suspect"', nodes),
+    crossings: await flock.metric('flockmq_deliver_sent_total', '', nodes),
   }
 }
 

@@ -4,12 +4,15 @@
  */
 import type { Measured } from '../spec.ts'
 import { disconnectPacket, PublishRing } from './codec.ts'
-import { type Context, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
+import { type Context, closeAll, forEachBounded, linkOptions, openAll, sleep, untilDone } from './context.ts'
 import { probeDisk } from './disk-probe.ts'
 import { Ledger } from './ledger.ts'
 import { Link, type LinkOptions } from './link.ts'
 import { nodeFigures, oddities } from './steady.ts'
-import { Flow, Publisher, runSchedule } from './traffic.ts'
+import { StridedTracker, type Tracker } from './tracker.ts'
+import { Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
+
+export type Account = Pick<Measured, 'lost' | 'duplicated' | 'outOfOrder'>
 
 const stallMs = 5000
 const sessionExpirySeconds = 3600
@@ -45,10 +48,41 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
     stallMs,
   )
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
-  const acked = flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
   const lateness = late ? { sentLateP99Us: late.p99 } : {}
   const extra = { ...byNode, ...cost, ...disk, ...lateness, ...oddities(flow) }
-  return { ...window, sent, lost: sent - acked, duplicated: 0, outOfOrder: 0, extra }
+  return { ...window, sent, ...(await accountFor(context, flow, sent)), extra }
+}
+
+/** Where a node was killed, an acknowledgement alone proves nothing: all sessions come back. */
+async function accountFor(context: Context, { publishers }: Flow, sent: number): Promise<Account> {
+  const { placing, sessions } = context.spec
+  if (placing !== 'survivors') {
+    return { lost: publishers.reduce((left, { acked }) => left - acked, sent), duplicated: 0, outOfOrder: 0 }
+  }
+  const all = Array.from({ length: sessions }, (_, i) => i)
+  const strides = publishers.map((_, publisher) => topicsOfPublisher(context, publisher).length)
+  return await readBack(context, all, sent, (publisher) => new StridedTracker(strides[publisher]!))
+}
+
+/** These sessions come back, and are owed so many messages together. */
+export async function readBack(
+  context: Context,
+  sessions: readonly number[],
+  owed: number,
+  trackerOf: (publisher: number) => Tracker,
+): Promise<Account> {
+  const flow = new Flow(context.meter)
+  const subscribers = sessions.map((session, index) => {
+    const trackers = Array.from({ length: context.spec.connections }, (_, publisher) => trackerOf(publisher))
+    return new Subscriber(sessionLink(context, session), flow, index, trackers)
+  })
+  const streams = subscribers.flatMap(({ trackers }) => trackers)
+  const sum = (what: 'received' | 'duplicated' | 'outOfOrder') => streams.reduce((all, each) => all + each[what], 0)
+  const received = () => sum('received')
+  await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: false }))
+  await untilDone(() => received() >= owed, received, stallMs)
+  await closeAll(subscribers)
+  return { lost: owed - received(), duplicated: sum('duplicated'), outOfOrder: sum('outOfOrder') }
 }
 
 /** Persistent sessions with one filter each, and nobody there. */

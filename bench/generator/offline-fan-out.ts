@@ -7,13 +7,12 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Measured } from '../spec.ts'
 import { encodePublish, PUBACK } from './codec.ts'
-import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
+import { type Context, linkOptions, openAll, untilDone } from './context.ts'
 import { Ledger } from './ledger.ts'
 import { Link } from './link.ts'
-import { createAckedPublishers, createSessions, sessionLink } from './offline-acks.ts'
+import { type Account, createAckedPublishers, createSessions, readBack } from './offline-acks.ts'
 import { oddities } from './steady.ts'
 import { OrderedTracker } from './tracker.ts'
-import { Flow, Subscriber } from './traffic.ts'
 
 const stallMs = 15_000
 /** Sessions that come back at the end, to see that nothing is missing. */
@@ -99,26 +98,9 @@ function countMarker(folder: string, marker: Buffer): number {
 }
 
 /** Lets some sessions come back: each must have all of the messages, in order. */
-async function checkSome(
-  context: Context,
-  messages: number,
-): Promise<Pick<Measured, 'lost' | 'duplicated' | 'outOfOrder'>> {
-  const { sessions, connections } = context.spec
-  const flow = new Flow(context.meter)
+function checkSome(context: Context, messages: number): Promise<Account> {
+  const { sessions } = context.spec
   const step = Math.max(1, Math.floor(sessions / checkedSessions))
-  const subscribers: Subscriber[] = []
-  for (let i = 0; i < sessions && subscribers.length < checkedSessions; i += step) {
-    const trackers = Array.from({ length: connections }, () => new OrderedTracker())
-    subscribers.push(new Subscriber(sessionLink(context, i), flow, subscribers.length, trackers))
-  }
-  const streams = () => subscribers.flatMap(({ trackers }) => trackers)
-  const received = () => streams().reduce((sum, tracker) => sum + tracker.received, 0)
-  await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: false }))
-  await untilDone(() => received() >= messages * subscribers.length, received, 5_000)
-  await closeAll(subscribers)
-  return {
-    lost: messages * subscribers.length - received(),
-    duplicated: streams().reduce((sum, tracker) => sum + tracker.duplicated, 0),
-    outOfOrder: streams().reduce((sum, tracker) => sum + tracker.outOfOrder, 0),
-  }
+  const some = Array.from({ length: Math.min(sessions, checkedSessions) }, (_, i) => i * step)
+  return readBack(context, some, messages * some.length, () => new OrderedTracker())
 }
