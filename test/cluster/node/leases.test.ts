@@ -1,5 +1,6 @@
-import { connect as begin, connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
+import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import { accepted } from '../../support/accepted.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
@@ -16,12 +17,12 @@ async function connect(node: NodeProcess, clientId: string, options: IClientOpti
   const all = { clientId, protocolVersion: 5, reconnectPeriod: 0, connectTimeout: 30_000, ...options } as const
   const got: string[] = []
   let reason: number | null = null
-  const mqtt = await connectAsync(`mqtt://${node.listener('tcp')}`, all, false)
+  const mqtt = begin(`mqtt://${node.listener('tcp')}`, all)
   mqtt.on('message', (topic, payload) => got.push(`${topic} ${payload}`))
   mqtt.on('disconnect', (packet) => {
     reason = packet.reasonCode ?? 0
   })
-  mqtt.on('error', () => {})
+  await accepted(mqtt)
   return { mqtt, got, disconnected: () => reason }
 }
 

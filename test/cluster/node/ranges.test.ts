@@ -1,20 +1,18 @@
 import { readdirSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { connectAsync, type MqttClient } from 'mqtt'
+import { connect, connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import { accepted } from '../../support/accepted.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=rocksdb']
 
 /** A persistent session: what was sent to it while it was away comes when it is back, wherever that is. */
 async function session(node: NodeProcess, clientId: string): Promise<{ client: MqttClient; got: string[] }> {
-  const client = await connectAsync(
-    `mqtt://${node.listener('tcp')}`,
-    { clientId, clean: false, reconnectPeriod: 0 },
-    false,
-  )
+  const client = connect(`mqtt://${node.listener('tcp')}`, { clientId, clean: false, reconnectPeriod: 0 })
   const got: string[] = []
   client.on('message', (_topic, payload) => got.push(payload.toString()))
+  await accepted(client)
   return { client, got }
 }
 

@@ -1,7 +1,8 @@
-import { connect as begin, connectAsync, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
+import { connect as begin, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { RebalanceInfo } from '../../../src/node/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
+import { accepted } from '../../support/accepted.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
@@ -16,13 +17,13 @@ interface Client {
 async function connect(port: number, id: string, protocolVersion: 4 | 5): Promise<Client> {
   const properties = protocolVersion === 5 ? { properties: { sessionExpiryInterval: 60 } } : {}
   const options = { clientId: id, protocolVersion, clean: false, reconnectPeriod: 0, ...properties }
-  const mqtt = await connectAsync(`mqtt://127.0.0.1:${port}`, options, false)
+  const mqtt = begin(`mqtt://127.0.0.1:${port}`, options)
   const client: Client = { id, mqtt, told: null, got: [] }
   mqtt.on('message', (_topic, payload) => client.got.push(String(payload)))
   mqtt.on('disconnect', (packet) => {
     client.told = packet
   })
-  mqtt.on('error', () => {})
+  await accepted(mqtt)
   return client
 }
 

@@ -1,6 +1,7 @@
-import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
+import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
 import { beforeAll, expect, test, vi } from 'vitest'
 import { builtMain } from '../../build.ts'
+import { accepted } from '../../support/accepted.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
@@ -18,9 +19,10 @@ interface Client {
 }
 
 async function connect(node: NodeProcess, options: IClientOptions): Promise<Client> {
-  const mqtt = await connectAsync(`mqtt://${node.listener('tcp')}`, { reconnectPeriod: 0, ...options }, false)
+  const mqtt = begin(`mqtt://${node.listener('tcp')}`, { reconnectPeriod: 0, ...options })
   const got: string[] = []
   mqtt.on('message', (topic, payload) => got.push(`${topic} ${payload}`))
+  await accepted(mqtt)
   return { mqtt, got }
 }
 

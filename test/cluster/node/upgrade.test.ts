@@ -1,9 +1,10 @@
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { connectAsync, type MqttClient } from 'mqtt'
+import { connect as begin, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
+import { accepted } from '../../support/accepted.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
 /** A feature that the next version has and this one has not. */
@@ -37,11 +38,12 @@ async function buildOfNextVersion(): Promise<string> {
   return join(folder, 'build/main.js')
 }
 
-async function connect(node: NodeProcess, clientId: string): Promise<MqttClient> {
+async function connect(node: NodeProcess, clientId: string, got: string[] = []): Promise<MqttClient> {
   const properties = { sessionExpiryInterval: 600 }
   const options = { clientId, protocolVersion: 5, clean: false, reconnectPeriod: 0, properties } as const
-  const client = await connectAsync(`mqtt://${node.listener('tcp')}`, options, false)
-  client.on('error', () => {})
+  const client = begin(`mqtt://${node.listener('tcp')}`, options)
+  client.on('message', (_topic, payload) => got.push(String(payload)))
+  await accepted(client)
   return client
 }
 
@@ -110,9 +112,8 @@ test('node after node gets the next version, and back while not all have it; the
     expect(refused.stdout).not.toContain('disk failed')
     await publish(first, 'without the third')
 
-    const again = await connect(second, 'reader')
     const got: string[] = []
-    again.on('message', (_topic, payload) => got.push(String(payload)))
+    const again = await connect(second, 'reader', got)
     const sent = ['mixed', 'back', 'two of three', 'all', 'without the third']
     await eventually(async () => new Set(got).size === sent.length, 'all that was acknowledged')
     expect([...new Set(got)]).toEqual(sent)
