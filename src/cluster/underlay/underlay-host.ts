@@ -77,20 +77,27 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     this.#state = new StateFile(options.statePath)
   }
 
-  /** Listens, and begins to look for the others. Whether there is a cluster then, `cluster` and the notices tell. */
-  async start(): Promise<void> {
+  /**
+   * Listens, and begins to look for the others. Whether there is a cluster then, `cluster` and the notices tell.
+   * @param prepare runs when this life's incarnation is on disk and nobody has heard of it yet; gives the metadata that
+   *   the host begins with, in place of that of its options
+   */
+  async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
     assert(this.#running === null, 'A host starts once')
     const seeds = checkOptions(this.#options)
     const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveName)
     checkExposure(ip, this.#options)
     const saved = checkState(this.#state.read(), this.#options)
     const envelope = await Envelope.derive(this.#options.secrets)
+    const incarnation = saved.incarnation + 1
+    this.#save({ ...saved, incarnation }, true)
+    const metadata = (await prepare?.(incarnation)) ?? this.#options.metadata
+    assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
     const sockets = await bindSockets(ip, this.#options.port)
     try {
       const whereabouts = new Whereabouts(this.#options, seeds, sockets)
       const address = await whereabouts.first()
-      this.#save({ ...saved, incarnation: saved.incarnation + 1 }, true)
-      const core = this.#makeCore(address)
+      const core = this.#makeCore(address, metadata)
       const transport = this.#makeTransport(sockets, envelope)
       this.#running = {
         core,
@@ -197,8 +204,8 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     if (this.#running !== null) collectUnderlay(this.#running.core, this.#counters, sink)
   }
 
-  #makeCore(address: Address): Underlay {
-    const { clock, random, clusterName, hostId, metadata, seeds, expect, userData } = this.#options
+  #makeCore(address: Address, metadata: Metadata): Underlay {
+    const { clock, random, clusterName, hostId, seeds, expect, userData } = this.#options
     const { incarnation, cluster, peers } = this.#saved!
     return new Underlay(
       {

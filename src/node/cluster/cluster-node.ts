@@ -74,9 +74,11 @@ export class ClusterNode {
     const { cluster, node, rpc } = config
     const identity = { name: node.name, version: context.version, zone: node.zone, roles: node.roles }
     const nameOf = (host: string): string | null => {
-      const record = host === context.hostId ? underlay.self : underlay.member(host as HostId)
+      if (host === context.hostId) return node.name
+      const record = underlay.member(host as HostId)
       return record === null ? null : identityOf(record).name
     }
+    const log = namingLog(context.log, nameOf)
     const underlay: UnderlayHost = new UnderlayHost({
       ...{ clusterName: cluster.name, host: cluster.host, port: cluster.port, advertise: cluster.advertise },
       ...{
@@ -97,20 +99,23 @@ export class ClusterNode {
         return true
       },
       fatal: (error) => endWithoutCluster(error, context),
-      ...{ log: namingLog(context.log, nameOf), clock, random },
+      ...{ log, clock, random },
     })
     let waiting: Waiting | null = null
     underlay.on((notice) => {
       if (notice.type === 'waiting') waiting = notice
     })
-    await underlay.start()
+    let opened: { rpc: Rpc; incarnation: number } | undefined
     try {
-      // Rises with every start of this data folder, whatever the clock does.
-      const { id, incarnation } = underlay.self
-      const rpc = await openRpc(config, { node: id, incarnation, clock, random, log: namingLog(context.log, nameOf) })
-      underlay.setMetadata(metadataOf({ ...identity, rpc: toldAddress(config, rpc.port) }))
-      return new ClusterNode({ underlay, rpc, incarnation, waiting: () => waiting }, setup)
+      // Who hears of this node can call it. The incarnation rises with every start of the folder, whatever the clock does.
+      await underlay.start(async (incarnation) => {
+        const rpc = await openRpc(config, { node: context.hostId, incarnation, clock, random, log })
+        opened = { rpc, incarnation }
+        return metadataOf({ ...identity, rpc: toldAddress(config, rpc.port) })
+      })
+      return new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
     } catch (error) {
+      opened?.rpc.close()
       await underlay.stop('pause')
       throw error
     }

@@ -51,9 +51,9 @@ export class LinkedPeers implements Peers {
   readonly #incoming: IncomingLinks
   readonly #local: Local
   readonly #peers = new Map<HostId, Peer>()
-  /** Links that were open when last heard of. */
   /** Links that were refused, and have not been open since. */
   readonly #refused = new Set<string>()
+  /** Links that were open when last heard of. */
   readonly #open = new Set<string>()
   readonly #banned = new Set<HostId>()
   readonly #watchers = new Set<LinkWatcher>()

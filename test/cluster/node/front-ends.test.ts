@@ -22,6 +22,17 @@ async function connect(node: NodeProcess, clientId: string): Promise<Client> {
   return { mqtt, got, disconnected: () => reason }
 }
 
+test('a node can be called from the moment it is heard of', async () => {
+  await using(async (fleet) => {
+    const [first] = await fleet.star(1)
+    const second = fleet.add(['--seed', first!.address])
+    const addresses = new Set<string | null | undefined>()
+    const heard = eventually(async () => addresses.add((await first!.sees(second))?.rpc).size > 1, 'news of it')
+    await Promise.all([heard, second.start()])
+    expect([...addresses]).toEqual([undefined, second.listener('rpc')])
+  })
+})
+
 test('clients of three nodes are clients of one broker', async () => {
   await using(async (fleet) => {
     const nodes = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
