@@ -3,6 +3,7 @@ import type { HostId, TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import { decodeMessages, encodeMessages } from './message.ts'
+import { Reach } from './reach.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /** Beside heartbeats: a CONNECT must not wait behind deliveries to a slow node, and a break is noticed within 3 s. */
@@ -65,6 +66,8 @@ export class Clients implements ClusterClients, MetricSource {
   malformed = 0
   readonly #options: ClientsOptions
   readonly #machine: ClientRegistry<Token>
+  readonly #reach = new Reach()
+  readonly #unwatch: () => void
   readonly #tokens = new Map<ClaimedConnection, Token>()
   /** Of connections that are gone, whose publishes are on their way: by their keys. */
   readonly #leaving = new Map<string, Token>()
@@ -76,11 +79,17 @@ export class Clients implements ClusterClients, MetricSource {
     const { peers, run } = options
     this.#machine = new ClientRegistry(peers.node, run, { ...REGISTRY, ...options.options })
     peers.handleMessages(CLIENTS, { received: (from, bytes) => this.#received(from, bytes) })
+    this.#unwatch = peers.watchLinks((node, kind, state) => {
+      if (kind !== CLIENTS.kind) return
+      if (state === 'open') this.#reach.opened(node)
+      else if (state === 'waiting' || state === 'refused') this.#reach.broke(node, this.#nowMs())
+    })
     this.#tick()
   }
 
   setMembers(members: readonly string[]): void {
-    this.#machine.setMembers(members, this.#nowMs())
+    this.#reach.setMembers(members)
+    this.#follow()
     this.#perform()
   }
 
@@ -116,6 +125,7 @@ export class Clients implements ClusterClients, MetricSource {
 
   stop(): void {
     this.#stopped = true
+    this.#unwatch()
   }
 
   collect(sink: MetricSink): void {
@@ -140,9 +150,16 @@ export class Clients implements ClusterClients, MetricSource {
 
   #tick(): void {
     if (this.#stopped) return
+    this.#follow()
     this.#machine.tick(this.#nowMs())
     this.#perform()
     this.#options.clock.after(TICK_MS, () => this.#tick())
+  }
+
+  #follow(): void {
+    const nowMs = this.#nowMs()
+    const members = this.#reach.changed(nowMs)
+    if (members !== null) this.#machine.setMembers(members, nowMs)
   }
 
   /** What is to be sent leaves at the end of the turn, in one message for each node. */

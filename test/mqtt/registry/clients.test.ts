@@ -1,8 +1,9 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import type { HostId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { Clients } from '../../../src/mqtt/registry/index.ts'
+import { Reach } from '../../../src/mqtt/registry/reach.ts'
 import { bytesCodec, CHANNEL } from '../../../src/rpc/index.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../src/rpc/peers/peers.ts'
@@ -130,6 +131,47 @@ test('one that leaves before it is answered is told so, and holds nobody up', as
   await world.run(1)
   expect(asking.every(({ state }) => state === 'refused')).toBe(true)
   expect(figure(nodes[0]!, 'held')).toBe(9 - asking.length)
+})
+
+describe('a node whose links are broken, while gossip holds it for alive,', () => {
+  /** Client ids of every owner, connected to every node. */
+  async function connected() {
+    const it = cluster()
+    const before = Array.from({ length: 30 }, (_, i) => new FakeConnection(it.nodes[i % 3]!, `c${i}`))
+    await it.world.run(500)
+    it.wires.partition(['n3'], ['n1', 'n2'])
+    const [a, b] = it.nodes as [FakeNode, FakeNode]
+    await it.world.runUntil(() => [a, b].every(({ peers }) => peers.linkState('n3' as HostId, 'raft') !== 'open'))
+    const again = before.map(({ node, key }) => new FakeConnection(node === a ? b : a, key))
+    return { ...it, before, again }
+  }
+  const statesOf = (connections: FakeConnection[]) => [...new Set(connections.map(({ state }) => state))]
+
+  test('holds no CONNECT up for a second, and the others take over from each other without it', async () => {
+    const { world, before, again } = await connected()
+    await world.run(900)
+    expect(statesOf(again)).toEqual(['open'])
+    expect(statesOf(before.filter(({ node }) => node.name !== 'n3'))).toEqual(['closed'])
+  })
+
+  test('has its share again when they open, and its older connections are closed', async () => {
+    const { world, wires, nodes, before, again } = await connected()
+    await world.run(2_000)
+    wires.heal()
+    await world.run(3_000)
+    expect([statesOf(before), statesOf(again)]).toEqual([['closed'], ['open']])
+    expect(figure(nodes[2]!, 'owned')).toBeGreaterThan(0)
+  })
+})
+
+test('a link that opens again at once changes no members', () => {
+  const reach = new Reach()
+  reach.setMembers(['a', 'b'])
+  expect(reach.changed(0)).toEqual(['a', 'b'])
+  reach.broke('b', 0)
+  expect(reach.changed(300)).toBeNull()
+  reach.opened('b')
+  expect(reach.changed(1_000)).toBeNull()
 })
 
 test('what nobody can read is counted', async () => {
