@@ -28,27 +28,40 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
     const staying = killAfterSeconds === null ? flock.nodes : flock.nodes.slice(0, -1)
     const before = await account(flock, staying)
     const rssBefore = memory(flock)
-    let killed = false
+    let killed: Promise<number> | undefined
     const measured = await generate(
       flock,
       spec,
       (line) => {
         onLine(line)
-        if (killAfterSeconds === null || killed || line.at < killAfterSeconds) return
-        killed = true
+        if (killAfterSeconds === null || killed !== undefined || line.at < killAfterSeconds) return
         say('kill -9 of the last node')
-        void flock.kill(flock.nodes.at(-1)!)
+        killed = flock.kill(flock.nodes.at(-1)!).then(() => slowestConnectMs(staying))
       },
       { run, shared: true },
     )
     const after = await account(flock, staying)
     const rss = memory(flock)
     const extra = { ...measured.extra }
+    if (killed !== undefined) extra.slowestConnectMs = await killed
     for (const [name, value] of Object.entries(after)) extra[name] = value - before[name as keyof typeof before]
     return { broker: 'flockmq', spec, ...measured, extra, rssMib: { before: rssBefore, after: rss, peak: rss } }
   } finally {
     await flock.stop()
   }
+}
+
+/** Of so many new clients that some client ids fall to every node. Infinite where one of them is refused. */
+async function slowestConnectMs(nodes: Flock['nodes']): Promise<number> {
+  const beganMs = performance.now()
+  const links = Array.from({ length: 30 }, (_, i) => {
+    const { host, port } = nodes[i % nodes.length]!.target
+    return new Link({ host, port, version: 4, clientId: `newcomer${i}` })
+  })
+  const opened = await Promise.allSettled(links.map((link) => link.open()))
+  const tookMs = performance.now() - beganMs
+  await Promise.all(links.map((link) => link.close()))
+  return opened.every(({ status }) => status === 'fulfilled') ? tookMs : Number.POSITIVE_INFINITY
 }
 
 /** From the start of the processes. */
