@@ -170,13 +170,13 @@ export class GroupCommit {
     )
   }
 
-  #landed(group: Group, { durable, syncs, buffer }: Landed): void {
+  #landed(group: Group, { durable, syncs }: Landed): void {
     this.#underWay = null
     this.#number += group.batches.length
     this.#batches += group.batches.length
     this.#durable = durable
     this.#syncs = syncs
-    this.#pool.giveBack(buffer)
+    this.#pool.giveBack(group)
     this.#options.landed?.(group)
     for (const call of this.#calls.splice(0)) call()
     for (const { resolve } of group.waiters) resolve()

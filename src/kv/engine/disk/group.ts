@@ -14,7 +14,7 @@ const KEPT_MAX = 2
 /** Shorter keys and values are copied by a loop, which is faster. */
 const LOOP_BYTES_MAX = 24
 
-/** Batches in one piece of memory, which is handed over to the storage worker whole. Bytes as drawn in `layout.js`. */
+/** Batches in one piece of memory, which the storage worker gets whole. Bytes as drawn in `layout.js`. */
 export class Group {
   bytes: Uint8Array
   used = 0
@@ -97,7 +97,7 @@ export class Group {
   }
 }
 
-/** Buffers that come back from the worker serve again. */
+/** The memory of groups that have landed serves again. */
 export class GroupPool {
   #buffers: ArrayBuffer[] = []
 
@@ -105,7 +105,8 @@ export class GroupPool {
     return new Group(this.#buffers.pop() ?? new ArrayBuffer(START_BYTES))
   }
 
-  giveBack(buffer: ArrayBuffer): void {
+  giveBack({ bytes }: Group): void {
+    const buffer = bytes.buffer as ArrayBuffer
     if (buffer.byteLength <= KEPT_BYTES_MAX && this.#buffers.length < KEPT_MAX) this.#buffers.push(buffer)
   }
 }

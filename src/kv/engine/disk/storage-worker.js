@@ -9,7 +9,7 @@ import { SideFile } from './side-file.js'
  * is on disk after a failed fsync is unknown, and asking again would be told a lie.
  */
 
-/** @typedef {{ sidePath: string, acceptLoss: boolean }} Setup */
+/** @typedef {{ sidePath: string, acceptLoss: boolean, mailbox: Uint8Array }} Setup */
 /**
  * What writes groups into a database; all of it blocks, and throws when the disk fails.
  * @typedef {object} Lander
@@ -21,11 +21,14 @@ import { SideFile } from './side-file.js'
  * @property {() => void} sync makes durable what has landed
  * @property {() => void} close
  */
-/** @typedef {{ type: 'group', buffer: ArrayBuffer, bytes: number, first: number, count: number, sync: boolean }} Group */
+/**
+ * Its bytes are in the mailbox, unless they are enclosed.
+ * @typedef {{ type: 'group', enclosed: Uint8Array | null, bytes: number, first: number, count: number, sync: boolean }} Group
+ */
 /** @typedef {Group | { type: 'close' }} Request */
 /**
  * @typedef {{ type: 'opened', number: number, lost: number }
- *   | { type: 'landed', durable: number, syncs: number, buffer: ArrayBuffer }
+ *   | { type: 'landed', durable: number, syncs: number }
  *   | { type: 'failed', message: string } | { type: 'closed' }} Reply
  */
 
@@ -35,6 +38,7 @@ const SIDE_FILE_MS = 100
 export class StorageWorker {
   #port
   #lander
+  #mailbox
   #side = /** @type {SideFile | null} */ (null)
   #landed = 0
   #durable = 0
@@ -50,6 +54,7 @@ export class StorageWorker {
   constructor(port, lander, setup) {
     this.#port = port
     this.#lander = lander
+    this.#mailbox = setup.mailbox
     this.#open(setup)
     port.on('message', (request) => this.#take(request))
   }
@@ -108,14 +113,14 @@ export class StorageWorker {
   }
 
   /** @param {Group} group */
-  #land({ buffer, bytes, first, count, sync }) {
-    this.#lander.land(new Uint8Array(buffer, 0, bytes), first, sync)
+  #land({ enclosed, bytes, first, count, sync }) {
+    this.#lander.land(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
     this.#landed = first + count - 1
     if (sync) {
       this.#durable = this.#landed
       this.#side?.note(this.#durable)
     }
-    this.#post({ type: 'landed', durable: this.#durable, syncs: this.#lander.syncs, buffer }, [buffer])
+    this.#post({ type: 'landed', durable: this.#durable, syncs: this.#lander.syncs })
     if (sync) this.#noteDurable()
   }
 
@@ -142,11 +147,8 @@ export class StorageWorker {
     this.#port.close()
   }
 
-  /**
-   * @param {Reply} reply
-   * @param {ArrayBuffer[]} [transfer]
-   */
-  #post(reply, transfer) {
-    this.#port.postMessage(reply, transfer)
+  /** @param {Reply} reply */
+  #post(reply) {
+    this.#port.postMessage(reply)
   }
 }

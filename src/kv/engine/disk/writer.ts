@@ -5,7 +5,7 @@ import type { Group } from './group.ts'
 
 /** What the engine asks of the storage worker: one group at a time. */
 export interface Writer {
-  /** Takes the group's memory. Resolves once it is landed, and durable where it asks for that; rejects if the disk fails. */
+  /** Copies the group's bytes. Resolves once it is landed, and durable where it asks for that; rejects if the disk fails. */
   land(group: Group, first: number): Promise<Landed>
   close(): Promise<void>
 }
@@ -15,8 +15,6 @@ export interface Landed {
   durable: number
   /** Synced writes so far. */
   syncs: number
-  /** The group's memory, to be used again. */
-  buffer: ArrayBuffer
 }
 
 export interface WriterSetup {
@@ -45,9 +43,18 @@ type Reply =
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
-/** The thread that writes. */
+/** Longer groups are copied into their message. */
+const MAILBOX_BYTES = 4 * 1024 * 1024
+
+/**
+ * The thread that writes.
+ *
+ * Groups reach it through shared memory. No buffer is ever transferred: from the first one that is detached, V8 checks for that at
+ * every access to any typed array of the thread, and loops over bytes take up to half as long again.
+ */
 export class WorkerWriter implements Writer {
   readonly #worker: Worker
+  readonly #mailbox = new Uint8Array(new SharedArrayBuffer(MAILBOX_BYTES))
   #waiting: { resolve: (reply: Reply) => void; reject: (error: Error) => void } | null = null
   #failure: Error | null = null
   #closing = false
@@ -58,7 +65,7 @@ export class WorkerWriter implements Writer {
     const { worker, data, sidePath, acceptLoss } = setup
     this.#worker = new Worker(worker, {
       name: 'storage',
-      workerData: { ...data, sidePath, acceptLoss, families: FAMILIES },
+      workerData: { ...data, sidePath, acceptLoss, families: FAMILIES, mailbox: this.#mailbox },
     })
     this.#worker.on('message', (reply: Reply) => this.#take(reply))
     this.#worker.on('error', (error) => this.#fail(error))
@@ -74,10 +81,11 @@ export class WorkerWriter implements Writer {
 
   land(group: Group, first: number): Promise<Landed> {
     const { bytes, used, batches, sync } = group
-    const buffer = bytes.buffer as ArrayBuffer
     const landed = this.#reply('landed')
     if (this.#failure === null) {
-      this.#worker.postMessage({ type: 'group', buffer, bytes: used, first, count: batches.length, sync }, [buffer])
+      const enclosed = used > MAILBOX_BYTES ? bytes.slice(0, used) : null
+      if (enclosed === null) this.#mailbox.set(bytes.subarray(0, used))
+      this.#worker.postMessage({ type: 'group', enclosed, bytes: used, first, count: batches.length, sync })
     }
     return landed
   }
