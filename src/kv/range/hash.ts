@@ -1,6 +1,10 @@
 import type { Write } from '../engine/engine.ts'
 
 const KINDS = { put: 1, delete: 2, deleteRange: 3 }
+/** From here on it pays to copy bytes to where they are read a word at a time: 0.22 instead of 0.36 us for 300. */
+const COPIED_BYTES_MIN = 64
+const copy = new Uint8Array(4_096)
+const copyView = new DataView(copy.buffer)
 
 /**
  * Goes on with a 32-bit rolling hash over `writes`. Replicas that applied the same entries have the same hash; one that
@@ -36,11 +40,23 @@ export function joinHashes(left: number, right: number): number {
 function hashBytes(hash: number, bytes: Uint8Array): number {
   let h = mix(hash, bytes.length)
   const words = bytes.length & ~3
-  for (let i = 0; i < words; i += 4) {
-    h = mix(h, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24))
+  if (words >= COPIED_BYTES_MIN) {
+    const view = viewOf(bytes)
+    for (let i = 0; i < words; i += 4) h = mix(h, view.getInt32(i, true))
+  } else {
+    for (let i = 0; i < words; i += 4) {
+      h = mix(h, bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24))
+    }
   }
   for (let i = words; i < bytes.length; i++) h = mix(h, bytes[i]!)
   return h
+}
+
+/** Valid until the next call. */
+function viewOf(bytes: Uint8Array): DataView {
+  if (bytes.length > copy.length) return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  copy.set(bytes)
+  return copyView
 }
 
 function mix(hash: number, word: number): number {
