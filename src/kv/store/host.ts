@@ -31,13 +31,11 @@ interface Committed {
 }
 
 const NO_ANSWER = () => {}
-/** Entries of a group under way: while the disk or the network is slow, the next ones gather. */
-const ENTRIES_UNDER_WAY_MAX = 4
 /**
- * A sole voter's entries wait for the disk, so that they are few and large. With so many commands the next one is applied
- * meanwhile, so that disk and processor do not wait for each other.
+ * Each entry of a group costs all its stores a frame, a write and an answer, as much as some thirty commands do. So while one is under
+ * way the next one gathers, unless it is ample or somebody does not wait for disks: then up to so many go (bench: `cluster offline-acks`).
  */
-const AMPLE_COMMANDS = 256
+const ENTRIES_UNDER_WAY_MAX = 4
 
 /** One range on this store: its queue, its group, its machine, its observer. */
 export class RangeHost<Command, Response, Query, Answer, Effect> implements Hosted, MergingHost {
@@ -130,7 +128,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   get ample(): boolean {
-    return this.#proposals.queuedCommands >= AMPLE_COMMANDS && this.#mayPropose
+    return this.#proposals.ample && this.#mayPropose
   }
 
   /** Commands and bytes under way. */
@@ -239,9 +237,10 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   get #underWayMax(): number {
-    if (!this.group.sole) return ENTRIES_UNDER_WAY_MAX
-    // Not both in one turn: they would share a batch, and nothing would be applied while it is written.
-    return this.#asking === 0 && this.#proposals.queuedCommands >= AMPLE_COMMANDS ? 2 : 1
+    const { ample, hurried } = this.#proposals
+    if (!this.group.sole) return ample || hurried ? ENTRIES_UNDER_WAY_MAX : 1
+    // One is applied while the other is written. Not both in one turn: they would share a batch.
+    return this.#asking === 0 && ample ? 2 : 1
   }
 
   /** Why nothing can be asked of this replica; null where it leads, or will at once. */

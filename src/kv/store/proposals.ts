@@ -40,6 +40,10 @@ interface Act<Command> {
   answer: (error: Error | null) => void
 }
 
+/** An entry of so many commands, or bytes, gains little by waiting for more. */
+const AMPLE_COMMANDS = 256
+const AMPLE_BYTES = 256 * 1024
+
 /** Commands of one range on their way: they wait here, become entries, and are counted until they are answered. */
 export class Proposals<Command, Response, Query, Answer, Effect> {
   readonly #range: Range<Command, Response, Query, Answer, Effect>
@@ -48,7 +52,8 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   readonly #queue = new Fifo<Queued<Command, Response>>()
   #commands = 0
   #bytes = 0
-  #queuedCommands = 0
+  /** Of what is queued: commands, their bytes, and batches that are answered before they are on a disk. */
+  #waiting = { commands: 0, bytes: 0, early: 0 }
   /** The time at which queued work was found to be due, ms since 1970: no entry says an earlier one. */
   #dueMs = Number.NEGATIVE_INFINITY
 
@@ -62,8 +67,14 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     return this.#queue.length
   }
 
-  get queuedCommands(): number {
-    return this.#queuedCommands
+  /** Enough is queued for an entry. */
+  get ample(): boolean {
+    return this.#waiting.commands >= AMPLE_COMMANDS || this.#waiting.bytes >= AMPLE_BYTES
+  }
+
+  /** Somebody in the queue waits only until a majority has received its commands. */
+  get hurried(): boolean {
+    return this.#waiting.early > 0
   }
 
   /** Commands and bytes that are not answered. */
@@ -130,7 +141,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
       if (queued.type === 'commands') this.#release(queued.batch)
       queued.answer(error, [])
     }
-    this.#queuedCommands = 0
+    this.#waiting = { commands: 0, bytes: 0, early: 0 }
     this.#dueMs = Number.NEGATIVE_INFINITY
   }
 
@@ -152,8 +163,14 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   #push(batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
     this.#commands += batch.run.count
     this.#bytes += batch.bytes
-    this.#queuedCommands += batch.run.count
+    this.#countWaiting(batch, 1)
     this.#queue.push({ type: 'commands', batch, answer })
+  }
+
+  #countWaiting({ run, bytes, early }: CommandBatch<Command>, sign: 1 | -1): void {
+    this.#waiting.commands += sign * run.count
+    this.#waiting.bytes += sign * bytes
+    if (early) this.#waiting.early += sign
   }
 
   #nextAct(nowMs: number): Proposal<Command, Response> | null {
@@ -177,7 +194,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
       const full = count + batch.run.count > entryCommandsMax || bytes + batch.bytes > entryBytesMax
       if (full && count > 0) break
       this.#queue.shift()
-      this.#queuedCommands -= batch.run.count
+      this.#countWaiting(batch, -1)
       // It waited: the boundary may be another one by now, the range may be halted.
       const error = this.#range.check(batch.epochVersion, batch.keys)
       if (error !== null) {
