@@ -46,7 +46,7 @@ const rpc = await startRpc({
   ...{ secrets: ['bench'], tls: null, ...common },
 })
 const engine = folder === undefined ? null : await RocksEngine.open({ path: folder })
-const links = new StoreLinks(rpc.peers, common)
+const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
 const fatal = () => process.exit(70)
 /** To other stores. */
 let messages = 0

@@ -85,6 +85,7 @@ const packets: EachType<Packet> = {
     '0100070272310272320502011b02723105696e626f7802ac02010162000202733101010273320202ac0207026e6f',
   ],
   audit: [{ type: 'audit', range: 'r1', index: 9, hash: 0xdeadbeef }, '01000802723109effdb6f50d'],
+  everywhere: [{ type: 'everywhere', range: 'r1', index: 300 }, '01000a027231ac02'],
   damaged: [{ type: 'damaged', range: 'r1', replica: 2 }, '01000902723102'],
   snapshot: [
     { type: 'snapshot', service: 'retain', toSender: true, message: { type: 'credit', stream: 1, upTo: 9 } },

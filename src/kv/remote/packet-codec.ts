@@ -19,6 +19,7 @@ import { decodeAnswer, decodeAsk, encodeAnswer, encodeAsk } from './merge-codec.
  *              7 merge answer  range, what is answered
  *              8 audit         range index hash
  *              9 damaged       range replica
+ *             10 everywhere    range index; behind a gate: see `store-links.ts`
  */
 const VERSION = 1
 const KINDS = {
@@ -31,6 +32,7 @@ const KINDS = {
   'merge-answer': 7,
   audit: 8,
   damaged: 9,
+  everywhere: 10,
 } as const
 const NAME_BYTES_MAX = 255
 
@@ -77,7 +79,7 @@ function encodeOther(bytes: FrameBytes, packet: Exclude<Packet, { type: 'raft' }
     } else if (packet.type === 'audit') {
       bytes.varint(packet.index)
       bytes.varint(packet.hash)
-    } else bytes.varint(packet.replica)
+    } else bytes.varint(packet.type === 'everywhere' ? packet.index : packet.replica)
   }
 }
 
@@ -98,6 +100,8 @@ function decodeOther(cursor: FrameCursor): Packet {
       return decodeAnswer(cursor, cursor.text(NAME_BYTES_MAX), readDescriptor)
     case KINDS.damaged:
       return { type: 'damaged', range: cursor.text(NAME_BYTES_MAX), replica: cursor.positive() }
+    case KINDS.everywhere:
+      return { type: 'everywhere', range: cursor.text(NAME_BYTES_MAX), index: cursor.positive() }
     case KINDS.audit:
       return { type: 'audit', range: cursor.text(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
     case KINDS.introduction:

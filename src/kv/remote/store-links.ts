@@ -32,11 +32,22 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 /** Between two words about the same node. */
 const TELL_MS = 60_000
 
+/** The gate of packet `everywhere`: a build that does not know a packet drops the whole frame. */
+export const SHORT_LOGS = 'short-logs'
+
+export interface StoreLinksOptions {
+  clock: Pick<Clock, 'monotonic'>
+  log: Logger
+  /** All nodes can do that. */
+  isOpen(gate: string): boolean
+}
+
 /** Carries a store's packets to other stores and back: a store is named by its host. */
 export class StoreLinks {
   readonly #peers: Peers
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #log: Logger
+  readonly #isOpen: (gate: string) => boolean
   /** When it was last told that a node is not understood. */
   readonly #toldMs = new Map<HostId, number>()
   /** Packets that a link did not take: consensus sends again what matters. */
@@ -44,10 +55,11 @@ export class StoreLinks {
   /** Frames that could not be read. */
   malformed = 0
 
-  constructor(peers: Peers, { clock, log }: { clock: Pick<Clock, 'monotonic'>; log: Logger }) {
+  constructor(peers: Peers, { clock, log, isOpen }: StoreLinksOptions) {
     this.#peers = peers
     this.#clock = clock
     this.#log = log
+    this.#isOpen = isOpen
   }
 
   /** From now on what comes in goes to `store`; a connection that breaks is a reason to look for other leaders. */
@@ -70,7 +82,8 @@ export class StoreLinks {
   }
 
   /** The store's way out: see {@link StoreOptions.send}. */
-  readonly send = (to: string, packets: readonly Packet[]): void => {
+  readonly send = (to: string, all: readonly Packet[]): void => {
+    const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'everywhere')
     const states = packets.filter(({ type }) => type === 'snapshot')
     const rest = states.length === 0 ? packets : packets.filter(({ type }) => type !== 'snapshot')
     for (const part of inMessages(rest)) this.#send(to, RAFT, part)

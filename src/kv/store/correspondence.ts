@@ -98,6 +98,8 @@ export class Correspondence {
         return this.#options.merge(from, packet)
       case 'audit':
         return this.#options.informed(packet.range)?.expected.expect(packet.index, packet.hash)
+      case 'everywhere':
+        return this.#options.informed(packet.range)?.group.learnEverywhere(packet.index)
       case 'damaged':
         return this.#replace(from, packet.range, packet.replica)
       case 'snapshot':

@@ -50,7 +50,18 @@ export class GroupTime {
     for (const host of this.#options.replicas()) {
       if (host.group.alone || host.group.quiescent) continue
       host.group.step({ type: 'tick' })
+      this.#tellEverywhere(host)
       this.#options.wake(host)
+    }
+  }
+
+  /** Where it is lost, the next one tells more. */
+  #tellEverywhere({ id, group }: Hosted): void {
+    const index = group.takeEverywhere()
+    if (index === 0) return
+    for (const peer of group.peers()) {
+      const store = peer.id === group.replica ? undefined : group.storeOf(peer.id)
+      if (store !== undefined) this.#options.send(store, { type: 'everywhere', range: id, index })
     }
   }
 

@@ -38,6 +38,9 @@ const NO_WRITES: Write[] = []
 /** While a state is sent, and what comes meanwhile, the log may be so much longer. */
 const SENDING_LOG_FACTOR = 4
 
+/** What every replica has goes when it is so small a part of {@link StoreLimits.logBytesGroup}: 256 KiB by default. */
+const SPARE_PART = 64
+
 /** What became of a request: the entry's place, or why there is none. */
 export type Asked =
   | { type: 'accepted'; index: number; term: number }
@@ -64,6 +67,9 @@ export class Group {
   #term: number
   #leader: number | null = null
   #established = false
+  /** Every replica has the log up to here, as far as known; and up to here the others were told so. */
+  #everywhere = 0
+  #toldEverywhere = 0
   /** Why the group must not sleep. */
   readonly #awake = new Set<string>()
 
@@ -230,15 +236,36 @@ export class Group {
     this.log.cached = !this.alone
   }
 
-  /** Shortens the log, where it is worth it: what is up to `landed` is in the engine with its effects. */
+  /**
+   * Shortens the log, where it is worth it: what is up to `landed` is in the engine with its effects.
+   *
+   * What every replica has goes soon, mostly before the engine has put it into a file and merged that: those were a third of all
+   * bytes written (bench: `cluster offline-acks`).
+   */
   compact(landed: number, limits: StoreLimits): Write[] {
     const { log } = this
     const { logBytesGroup, logBytesMax } = limits
     log.landed(landed)
     // Not for every entry, but for many at once.
+    if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
+    if (this.leads) this.learnEverywhere(this.neededFrom(landed))
+    const spare = Math.min(landed, this.#everywhere)
+    if (log.bytesUpTo(spare) > logBytesGroup / SPARE_PART) return log.compact(spare, 0)
     if (log.bytes <= 2 * logBytesGroup) return NO_WRITES
     const most = this.#sendsState ? logBytesMax * SENDING_LOG_FACTOR : logBytesMax
     return log.compact(log.bytes > most ? landed : this.neededFrom(landed), logBytesGroup)
+  }
+
+  /** Every replica has the log up to `index`: whoever leads next will not need it either. */
+  learnEverywhere(index: number): void {
+    this.#everywhere = Math.max(this.#everywhere, index)
+  }
+
+  /** What a leader has to tell the others for {@link learnEverywhere}, once; 0: nothing. */
+  takeEverywhere(): number {
+    const index = Math.min(this.#everywhere, this.log.firstIndex() - 1)
+    if (!this.leads || index <= this.#toldEverywhere) return 0
+    return (this.#toldEverywhere = index)
   }
 
   /** The log up to here is needed no more, of what is up to `landed`. */

@@ -12,8 +12,8 @@ export interface StoreLimits {
   /** Most commands of timed work in one entry. Default 256. */
   dueMax: number
   /**
-   * Log entries kept that need not be: what a replica lacks that was away for a moment. Who is alone keeps none. Default
-   * 16 MiB.
+   * Log entries kept that are applied here, unless every replica is known to have them: what one lacks that was away for a moment.
+   * Who is alone keeps none. Default 16 MiB.
    */
   logBytesGroup: number
   /**

@@ -19,6 +19,8 @@ export type Packet =
   | { type: 'audit'; range: string; index: number; hash: number }
   /** That replica of the sender's must be replaced: it is halted, or was given up. */
   | { type: 'damaged'; range: string; replica: ReplicaId }
+  /** The sender leads, and knows that every replica has the log up to that entry. */
+  | { type: 'everywhere'; range: string; index: number }
   /** In order, or the stream is given up. `toSender`: to the store whose stream it is. */
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 

@@ -94,6 +94,13 @@ export class RangeLog implements LogStorage {
     return this.#bytes
   }
 
+  /** Of those up to `index`. */
+  bytesUpTo(index: number): number {
+    let bytes = 0
+    for (let i = Math.min(index, this.#lastIndex) - this.firstIndex(); i >= 0; i--) bytes += this.#sizes[i]!
+    return bytes
+  }
+
   /** What a replica could begin with that knows nothing: see {@link LogStorage.snapshot}. */
   snapshotMeta: () => SnapshotMeta | null = () => null
 

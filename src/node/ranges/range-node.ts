@@ -14,7 +14,7 @@ import { cutFor } from '../../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../../kv/range/coprocessor.ts'
 import { LeaseLinks } from '../../kv/remote/lease-links.ts'
 import { RangeCalls } from '../../kv/remote/range-calls.ts'
-import { StoreLinks } from '../../kv/remote/store-links.ts'
+import { SHORT_LOGS, StoreLinks } from '../../kv/remote/store-links.ts'
 import { ANSWERS } from '../../kv/store/answers.ts'
 import { MatchLeases } from '../../kv/store/match-leases.ts'
 import { SteadyClock } from '../../kv/store/steady-clock.ts'
@@ -59,7 +59,7 @@ export interface RangeNodeOptions {
 }
 
 /** What this program can do that older ones could not: gates open by it. */
-const FEATURES: readonly string[] = []
+const FEATURES: readonly string[] = [SHORT_LOGS]
 /** Services of users, whose first ranges the founder creates. */
 const SERVICES = STATEFUL_ROLES
 
@@ -90,7 +90,7 @@ export class RangeNode implements MetricSource {
     const { id } = underlay.self
     const { defer = (callback) => void setImmediate(callback) } = options
     this.#options = options
-    this.#links = new StoreLinks(peers, { clock, log })
+    this.#links = new StoreLinks(peers, { clock, log, isOpen: (gate) => this.meta.state.isOpen(gate) })
     this.#calls = new RangeCalls(peers, defer)
     this.leaseLinks = new LeaseLinks(peers)
     this.matchLeases = new MatchLeases({

@@ -12,7 +12,7 @@ import { LOST } from '../../../src/kv/range/streams.ts'
 import { decodeAnswers, encodeAnswers } from '../../../src/kv/remote/call-codec.ts'
 import { decodePackets, encodePackets } from '../../../src/kv/remote/packet-codec.ts'
 import { RangeCalls } from '../../../src/kv/remote/range-calls.ts'
-import { StoreLinks } from '../../../src/kv/remote/store-links.ts'
+import { SHORT_LOGS, StoreLinks } from '../../../src/kv/remote/store-links.ts'
 import { ANSWERS } from '../../../src/kv/store/answers.ts'
 import type { Packet } from '../../../src/kv/store/packet.ts'
 import { Store } from '../../../src/kv/store/store.ts'
@@ -49,7 +49,7 @@ async function start(name: string, founders: readonly string[], electionTicks = 
     ...{ cluster: 'test', node: name as HostId, incarnation: 1, host: '127.0.0.1', port: 0 },
     ...{ secrets: ['secret'], tls: null, ...common },
   })
-  const links = new StoreLinks(rpc.peers, common)
+  const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
   const store = new Store({
     ...{ engine: new MemoryEngine(), storeId: name, send: links.send, ...common },
     raftLimits: { electionTicks, heartbeatTicks: 1 },
@@ -89,7 +89,7 @@ test('what a turn brings for a store that was away goes in several messages, eac
       return 'accepted'
     },
   }
-  const links = new StoreLinks(peers as never, { clock: systemClock, log: silentLogger })
+  const links = new StoreLinks(peers as never, { clock: systemClock, log: silentLogger, isOpen: () => true })
   const data = new Uint8Array(1_000_000)
   const packets = Array.from({ length: 20 }, (_, i): Packet => {
     const entries = [{ index: 2, term: 1, type: 'command' as const, data, change: null }]
@@ -99,6 +99,26 @@ test('what a turn brings for a store that was away goes in several messages, eac
   links.send('n2', packets)
   expect(Math.max(...sizes)).toBeLessThan(LINK_OPTIONS.raft.messageBytesMax)
   expect(arrived).toEqual(packets.map((_, i) => `r${i}`))
+})
+
+test('a packet that older builds cannot read leaves only when its gate is open', () => {
+  const arrived: string[] = []
+  const send = (_to: HostId, _channel: unknown, frame: Uint8Array) => {
+    for (const { type } of decodePackets(frame)) arrived.push(type)
+    return 'accepted'
+  }
+  const open = new Set<string>()
+  const isOpen = (gate: string) => open.has(gate)
+  const links = new StoreLinks({ send } as never, { clock: systemClock, log: silentLogger, isOpen })
+  const packets: Packet[] = [
+    { type: 'everywhere', range: 'r1', index: 7 },
+    { type: 'gone', range: 'r1', replica: 2 },
+  ]
+  links.send('n2', packets)
+  expect(arrived.splice(0)).toEqual(['gone'])
+  open.add(SHORT_LOGS)
+  links.send('n2', packets)
+  expect(arrived).toEqual(['everywhere', 'gone'])
 })
 
 test('a node that is not understood is named in the log, once a minute', () => {
@@ -112,7 +132,7 @@ test('a node that is not understood is named in the log, once a minute', () => {
   const told: unknown[] = []
   let nowMs = 0
   const log = { ...silentLogger, warn: (fields: object) => told.push(fields) }
-  const links = new StoreLinks(peers as never, { clock: { monotonic: () => nowMs }, log })
+  const links = new StoreLinks(peers as never, { clock: { monotonic: () => nowMs }, log, isOpen: () => true })
   links.attach({ receive: () => {} } as never)
   const ofAnotherVersion = new Uint8Array([99])
   for (const from of ['n2', 'n2', 'n3']) hear(from, ofAnotherVersion)

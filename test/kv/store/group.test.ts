@@ -53,6 +53,50 @@ describe('a group of three', () => {
     for (const store of STORES) expect(observed(store).get('ka')).toBe('x y')
   })
 
+  test('what comes while an entry is under way becomes one entry, unless there is plenty', async () => {
+    const { world, cluster, append } = setup()
+    await world.resolve(append('a', 'x'))
+    const entriesFor = async (commandsAtOnce: number) => {
+      const lastIndex = () => cluster.store(cluster.leader('inbox-1')!).ranges()[0]!.lastIndex
+      const before = lastIndex()
+      const answers: Promise<unknown>[] = []
+      for (let turn = 0; turn < 40; turn++) {
+        for (let i = 0; i < commandsAtOnce; i++) answers.push(append(`${turn}/${i}`, 'x'))
+        await world.run(0.2)
+      }
+      await world.resolve(Promise.all(answers))
+      return lastIndex() - before
+    }
+    const few = await entriesFor(1)
+    expect(few).toBeLessThanOrEqual(5)
+    expect(await entriesFor(256)).toBeGreaterThan(2 * few)
+  })
+
+  test('logs keep what a replica lacks, whoever leads, and little that all have', async () => {
+    const held = setup()
+    const { world, cluster, append } = held
+    const logBytes = () => cluster.up.map((store) => cluster.store(store).ranges()[0]!.logBytes)
+    const write = async (name: string) => {
+      for (let i = 0; i < 200; i++) {
+        await world.resolve(append(`${name}${i}`, 'x'.repeat(10_000)))
+        await world.run(20)
+      }
+    }
+    await write('all')
+    expect(Math.max(...logBytes())).toBeLessThan(700_000)
+
+    const leader = cluster.leader('inbox-1')!
+    const away = STORES.find((store) => store !== leader)!
+    cluster.crash(away)
+    await write('two')
+    expect(Math.min(...logBytes())).toBeGreaterThan(2_000_000)
+
+    cluster.start(away)
+    await converged(held)
+    await write('again')
+    expect(Math.max(...logBytes())).toBeLessThan(700_000)
+  })
+
   test('goes on without one, and not without two; who was away catches up', async () => {
     const held = setup()
     const { world, cluster, append, observed } = held
