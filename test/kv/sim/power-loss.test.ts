@@ -22,6 +22,7 @@ async function outages(outage: Outage, rounds: number): Promise<number> {
     for (let round = 0; round < rounds; round++) {
       await world.run(200 + world.random.float() * 800)
       const dark = outage === 'all stores' ? stores : [oneOf(world.random, stores)]
+      await world.runUntil(() => dark.some((store) => cluster.engine(store).undurable > 0), 10_000)
       for (const store of dark) {
         underWay += cluster.engine(store).undurable
         cluster.crash(store)

@@ -67,9 +67,9 @@ describe('a group of three', () => {
       await world.resolve(Promise.all(answers))
       return lastIndex() - before
     }
-    const few = await entriesFor(1)
-    expect(few).toBeLessThanOrEqual(5)
-    expect(await entriesFor(256)).toBeGreaterThan(2 * few)
+    // 8 ms are three or four times the way to a majority and back.
+    expect(await entriesFor(1)).toBeLessThanOrEqual(5)
+    expect(await entriesFor(256)).toBeGreaterThan(5)
   })
 
   test('logs keep what a replica lacks, whoever leads, and little that all have', async () => {

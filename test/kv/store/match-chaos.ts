@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { CLIENT_LIMITS } from '../../../src/kv/client/routed-client.ts'
 import { within } from '../../../src/kv/engine/bytes.ts'
 import { tiles } from '../../../src/kv/lease/index.ts'
 import type { Store } from '../../../src/kv/store/store.ts'
@@ -220,6 +221,8 @@ export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig
     cluster.machine(store).resume()
     cluster.engine(store).resume()
   }
+  // A call of the bad times that runs out of time takes those behind it along.
+  await world.run(CLIENT_LIMITS.deadlineMs)
   await world.runUntil(() => rig.able(), 120_000)
   await world.resolve(Promise.all(KEYS.map((key) => rig.add(key))))
   for (const store of stores) for (const key of KEYS) rig.match(store, key)
