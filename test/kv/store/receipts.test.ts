@@ -46,6 +46,16 @@ test('who waits only until a majority has received a command does not wait for i
   expect(one).toEqual(['received 7', 'done'])
 })
 
+test('nor for the disks that an earlier command waits for', async () => {
+  const { world, cluster, append, others } = await setup()
+  for (const name of others) cluster.engine(name).hang()
+  const earlier = append('y', false)
+  await world.run(50)
+  const later = append('z')
+  await world.run(50)
+  expect([earlier, later]).toEqual([[], ['received 7']])
+})
+
 test('what a majority has received outlives the leader, and whoever asked', async () => {
   const { world, cluster, append, leader, others, readElsewhere } = await setup()
   const [second, third] = others
