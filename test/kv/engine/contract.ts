@@ -40,6 +40,14 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
+    test('takes a batch of many megabytes between small ones', async () => {
+      const engine = open()
+      const values = ['small', 'large'.repeat(1_200_000), 'again']
+      for (const [i, value] of values.entries()) await write(engine, [put(`k${i}`, value)])
+      expect(values.map((value, i) => text(engine.get('dist', bytes(`k${i}`))) === value)).toEqual([true, true, true])
+      await engine.close()
+    })
+
     test('a batch applies its writes in their order', async () => {
       const engine = open()
       await write(engine, [put('a', '1'), put('a', '2'), del('a'), put('b', '1'), delRange('a', 'c'), put('b', '2')])
