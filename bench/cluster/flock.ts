@@ -3,6 +3,8 @@ import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
 import { removeFolder, temporaryFolder } from '../brokers/index.ts'
 import type { Target } from '../spec.ts'
+import { Ranges, SERVICES } from './ranges.ts'
+import { until } from './until.ts'
 
 export interface FlockOptions {
   nodes: number
@@ -17,20 +19,6 @@ export interface FlockNode {
   child: Child
   target: Target
 }
-
-export interface Range {
-  id: string
-  service: string
-  voters: number
-  /** Of the node that leads; null: nobody is known to. */
-  leader: string | null
-}
-
-const POLL_MS = 10
-const READY_MS_MAX = 60_000
-/** At a fixed place in every cluster: what a tenant's keys of sessions begin with. */
-const INBOX = (name: string) => Buffer.from(`default\0${name}\0`).toString('hex')
-const SERVICES = ['dist', 'inbox', 'retain']
 
 export class Flock {
   readonly nodes: FlockNode[] = []
@@ -73,26 +61,16 @@ export class Flock {
 
   /** Every service has this many ranges, led by different nodes; sessions named `${run}s0`, ... share those of inbox. */
   async spread(run: string): Promise<void> {
-    for (const name of [`${run}s16`, `${run}s24`]) {
-      await this.#split('inbox', INBOX(name))
-      const topic = `bench/${run}/${name === `${run}s16` ? '000085' : '000170'}`
-      await this.#split('dist', Buffer.from(`default\0${topic}\0`).toString('hex'))
-      await this.#split('retain', Buffer.from(`default/${topic}/`.replaceAll('/', '\x01')).toString('hex'))
-    }
-    for (const service of SERVICES) {
-      const ranges = (await this.ranges()).filter((range) => range.service === service)
-      for (const [i, { id }] of ranges.entries()) await this.#lead(id, this.nodes[i % this.nodes.length]!)
-    }
+    const cuts = { clientIds: [`${run}s16`, `${run}s24`], topics: [`bench/${run}/000085`, `bench/${run}/000170`] }
+    await this.ranges.spread(
+      cuts,
+      this.nodes.map(({ name }) => name),
+    )
   }
 
-  async ranges(): Promise<Range[]> {
-    const { ranges } = (await this.#get(this.running[0]!, '/api/v1/ranges')) as {
-      ranges: { id: string; service: string; leader: { node: string } | null; replicas: { kind: string }[] }[]
-    }
-    return ranges.map(({ id, service, leader, replicas }) => ({
-      ...{ id, service, leader: leader?.node ?? null },
-      voters: replicas.filter(({ kind }) => kind === 'voter').length,
-    }))
+  get ranges(): Ranges {
+    const { host, apiPort } = this.running[0]!.target
+    return new Ranges(`http://${host}:${apiPort}`)
   }
 
   /** The sum over running nodes of a figure, and of those of its labels that hold `labels`. */
@@ -121,50 +99,11 @@ export class Flock {
     })
     this.readyMs = performance.now() - began
     await until('every range has its voters', async () => {
-      const ranges = await this.ranges()
+      const ranges = await this.ranges.list()
       const all = ranges.every(({ voters, leader }) => voters === Math.min(3, nodes) && leader !== null)
       return all && ranges.length > SERVICES.length
     })
     this.replicatedMs = performance.now() - began
-  }
-
-  async #split(service: string, at: string): Promise<void> {
-    const { ranges } = (await this.#get(this.nodes[0]!, `/api/v1/ranges?service=${service}`)) as {
-      ranges: { id: string; start: string | null; end: string | null }[]
-    }
-    const range = ranges.find(({ start, end }) => (start ?? '') < at && (end === null || end === '' || at < end))!
-    await this.#post(`/api/v1/ranges/${range.id}/split`, { at })
-    await until('the range is split', async () => {
-      const now = await this.ranges()
-      return (
-        now.filter((each) => each.service === service).length > ranges.length &&
-        now.every(({ leader }) => leader !== null)
-      )
-    })
-  }
-
-  async #lead(id: string, { name }: FlockNode): Promise<void> {
-    await until(`${name} leads ${id}`, async () => {
-      if ((await this.ranges()).find((range) => range.id === id)?.leader === name) return true
-      await this.#post(`/api/v1/ranges/${id}/transfer`, { to: name }).catch(() => {})
-      return false
-    })
-  }
-
-  async #post(path: string, body: object): Promise<void> {
-    const { host, apiPort } = this.nodes[0]!.target
-    const headers = { 'content-type': 'application/json' }
-    const answer = await fetch(`http://${host}:${apiPort}${path}`, {
-      method: 'POST',
-      headers,
-      body: JSON.stringify(body),
-    })
-    if (!answer.ok) throw new Error(`POST ${path}: ${answer.status} ${await answer.text()}`)
-    await answer.arrayBuffer()
-  }
-
-  async #get(node: FlockNode, path: string): Promise<unknown> {
-    return JSON.parse(await this.#text(node, path))
   }
 
   async #text({ target }: FlockNode, path: string): Promise<string> {
@@ -201,12 +140,4 @@ async function launch(
   // All nodes have both cores.
   const child = startPinned(null, process.execPath, args)
   return { name, child, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, folder } }
-}
-
-export async function until(what: string, condition: () => Promise<boolean>, msMax = READY_MS_MAX): Promise<void> {
-  const endMs = performance.now() + msMax
-  while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`Waited for nothing: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS))
-  }
 }

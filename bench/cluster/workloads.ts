@@ -5,7 +5,8 @@ import { Link, setOnLost } from '../generator/link.ts'
 import { rssMib } from '../proc.ts'
 import { generate, type Line } from '../run.ts'
 import type { Result, Spec } from '../spec.ts'
-import { Flock, type FlockOptions, until } from './flock.ts'
+import { Flock, type FlockOptions } from './flock.ts'
+import { until } from './until.ts'
 
 export type OnLine = (line: Line) => void
 
@@ -24,7 +25,7 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
   try {
     const run = randomBytes(3).toString('hex')
     if (spread) await flock.spread(run)
-    say(`ready: ${(await flock.ranges()).map(({ id, leader }) => `${id} ${leader}`).join(', ')}`)
+    say(`ready: ${(await flock.ranges.list()).map(({ id, leader }) => `${id} ${leader}`).join(', ')}`)
     const staying = killAfterSeconds === null ? flock.nodes : flock.nodes.slice(0, -1)
     const before = await account(flock, staying)
     const rssBefore = memory(flock)

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { Ranges } from '../../bench/cluster/ranges.ts'
 import { rssMib } from '../../bench/proc.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'
@@ -17,6 +18,8 @@ const PORTS = {
 /** Of nobody. */
 const NO_PORT = 1
 const WHOLE_MS_MAX = 90_000
+/** Three ranges a service, each with some of the crowd's sessions and filters: a publish goes to all of them. */
+const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
 
 export interface ClusterOptions {
   nodes: number
@@ -175,6 +178,8 @@ export class Cluster {
     }
     await this.#fleet.whole()
     await this.#fleet.replicated(this.size)
+    const names = this.nodes.map(({ name }) => name)
+    await new Ranges(this.nodes[0]!.api, TOKEN).spread(CUTS, names)
   }
 
   async #start(node: NodeProcess): Promise<void> {

@@ -32,10 +32,7 @@ test.skipIf(reason !== null)(
   async () => {
     const plan = Object.values(PARTITIONS)
     const options = { seed: 1, ms: RUN_MS_MAX, roundMs: 2_000, rate: 60, nodes: 3, network: true, set: [], plan }
-    const { findings, rounds, counts } = await chaos(
-      { ...options, without: ['suback', 'order'], silenceMs: 15_000 },
-      () => {},
-    )
+    const { findings, rounds, counts } = await chaos({ ...options, without: [], silenceMs: 15_000 }, () => {})
     expect(findings).toEqual([])
     expect(rounds).toHaveLength(plan.length)
     expect(counts.acknowledged).toBeGreaterThan(50)

@@ -1,0 +1,85 @@
+/** The ranges of a cluster as an operator sees and places them, over HTTP. */
+import { until } from './until.ts'
+
+export interface Range {
+  id: string
+  service: string
+  /** Keys in hexadecimal; empty or null: open. */
+  start: string | null
+  end: string | null
+  voters: number
+  /** Of the node that leads; null: nobody is known to. */
+  leader: string | null
+}
+
+/** Where ranges of the default tenant begin: sessions by client id, routes by filter, retained messages by topic. */
+export interface Cuts {
+  clientIds: readonly string[]
+  topics: readonly string[]
+}
+
+export const SERVICES = ['dist', 'inbox', 'retain']
+
+export class Ranges {
+  readonly #url: string
+  readonly #headers: Record<string, string>
+
+  /** @param api of any node, as `http://host:port` */
+  constructor(api: string, token?: string) {
+    this.#url = `${api}/api/v1/ranges`
+    this.#headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
+  }
+
+  async list(): Promise<Range[]> {
+    const answer = await fetch(this.#url, { headers: this.#headers })
+    const { ranges } = (await answer.json()) as {
+      ranges: (Omit<Range, 'leader'> & { leader: { node: string } | null; replicas: { kind: string }[] })[]
+    }
+    return ranges.map(({ id, service, start, end, leader, replicas }) => ({
+      ...{ id, service, start, end, leader: leader?.node ?? null },
+      voters: replicas.filter(({ kind }) => kind === 'voter').length,
+    }))
+  }
+
+  /** Cuts every service, and has the nodes lead its ranges in turn. */
+  async spread({ clientIds, topics }: Cuts, nodes: readonly string[]): Promise<void> {
+    for (const clientId of clientIds) await this.#split('inbox', `default\0${clientId}\0`)
+    for (const topic of topics) {
+      await this.#split('dist', `default\0${topic}\0`)
+      await this.#split('retain', `default/${topic}/`.replaceAll('/', '\x01'))
+    }
+    for (const service of SERVICES) {
+      for (const [i, { id }] of (await this.#of(service)).entries()) await this.#lead(id, nodes[i % nodes.length]!)
+    }
+  }
+
+  async #of(service: string): Promise<Range[]> {
+    return (await this.list()).filter((range) => range.service === service)
+  }
+
+  async #split(service: string, key: string): Promise<void> {
+    const at = Buffer.from(key).toString('hex')
+    const before = await this.#of(service)
+    const range = before.find(({ start, end }) => (start ?? '') < at && (!end || at < end))!
+    await this.#post(`${range.id}/split`, { at })
+    await until('the range is split', async () => {
+      const now = await this.#of(service)
+      return now.length > before.length && now.every(({ leader }) => leader !== null)
+    })
+  }
+
+  async #lead(id: string, node: string): Promise<void> {
+    await until(`${node} leads ${id}`, async () => {
+      if ((await this.list()).find((range) => range.id === id)?.leader === node) return true
+      await this.#post(`${id}/transfer`, { to: node }).catch(() => {})
+      return false
+    })
+  }
+
+  async #post(path: string, body: object): Promise<void> {
+    const headers = { ...this.#headers, 'content-type': 'application/json' }
+    const answer = await fetch(`${this.#url}/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })
+    const text = await answer.text()
+    if (!answer.ok) throw new Error(`POST ranges/${path}: ${answer.status} ${text}`)
+  }
+}
