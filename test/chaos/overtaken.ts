@@ -12,11 +12,12 @@ const BLIND_MS = 5_000
  * node has waited as long as it does, or could not know of the old connection.
  */
 export function mayOvertake({ late, later }: Overtaken, logbook: Logbook): boolean {
-  const to = later.ways?.[0]
-  // Sent twice, it may have come by either node.
-  if (to === undefined || !late.ways?.some(({ node }) => node !== to.node)) return false
-  if (to.acceptedMs - to.dialledMs >= WAIT_MS) return true
-  return logbook.between(to.dialledMs - BLIND_MS, to.acceptedMs).some(({ deed }) => deed.kind !== 'slow')
+  // What was sent twice may have come by either node.
+  return (later.ways ?? []).some((to) => {
+    if (!late.ways?.some(({ node }) => node !== to.node)) return false
+    if (to.acceptedMs - to.dialledMs >= WAIT_MS) return true
+    return logbook.between(to.dialledMs - BLIND_MS, to.acceptedMs).some(({ deed }) => deed.kind !== 'slow')
+  })
 }
 
 /** Where a message went that came too late, and the one that overtook it, and what was wrong meanwhile. */
