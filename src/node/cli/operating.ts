@@ -3,6 +3,7 @@ import { STATEFUL_ROLES } from '../roles.ts'
 import { balancers, rules, setRule, unsetRule } from './balancers.ts'
 import { collect, examples, integerFrom, WATCH, withConfig } from './command-parts.ts'
 import { decommission } from './decommission.ts'
+import { addGates } from './gates.ts'
 import { actOnRange, explainRange, ranges } from './ranges.ts'
 import { rebalance } from './rebalance.ts'
 import { recover } from './recover.ts'
@@ -19,6 +20,7 @@ export function addOperating(program: Command, finish: Finish): void {
   addDecommission(program, finish)
   addRebalance(program, finish)
   addUpkeep(program, finish)
+  addGates(program, finish)
   addRecover(program, finish)
 }
 

@@ -4,6 +4,7 @@ import { isWanted } from '../../kv/balance/index.ts'
 import type { ClusterNode } from '../cluster/cluster-node.ts'
 import { ByHand } from './by-hand.ts'
 import { Departure } from './departure.ts'
+import { Gates } from './gates.ts'
 import { Gather } from './gather.ts'
 import { Names } from './names.ts'
 import type { RangeNode } from './range-node.ts'
@@ -52,5 +53,6 @@ export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, 
     leadsMeta: () => ranges.store.led('cluster').length > 0,
   })
   const stores = () => storesOf(ranges.keeper.landscape(null), (store) => names.of(store))
-  return { gather, steering, byHand, departure, names, stores }
+  const gates = new Gates({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
+  return { gather, steering, byHand, departure, gates, names, stores }
 }

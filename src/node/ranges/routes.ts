@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { STATEFUL_ROLES } from '../roles.ts'
 import type { Act, ByHand } from './by-hand.ts'
 import type { Departure } from './departure.ts'
+import { type Gates, gateRoutes } from './gates.ts'
 import { type Gather, PAGE_MAX } from './gather.ts'
 import type { Names } from './names.ts'
 import type { Steering } from './steering.ts'
@@ -14,6 +15,7 @@ export interface Desk {
   steering: Steering
   byHand: ByHand
   departure: Departure
+  gates: Gates
   names: Names
   /** Of all nodes, as this one hears. */
   stores(): StoreInfo[]
@@ -43,7 +45,7 @@ const storeSchema: Schema = {
 }
 
 /** What operators see and do of ranges, over HTTP. */
-export function rangeRoutes({ gather, steering, byHand, departure, names, stores }: Desk): ApiRoute[] {
+export function rangeRoutes({ gather, steering, byHand, departure, gates, names, stores }: Desk): ApiRoute[] {
   const ranges = { tag: 'ranges', role: 'read' } as const
   const nodes = { tag: 'cluster', path: '/decommission/:node' } as const
   const balancers = { tag: 'balancers', role: 'operate' } as const
@@ -107,6 +109,7 @@ export function rangeRoutes({ gather, steering, byHand, departure, names, stores
       summary: 'Takes a rule back to what the configuration says.',
       answer: ({ params }) => steering.unset(params.name!),
     },
+    ...gateRoutes(gates),
   ]
 }
 

@@ -100,9 +100,15 @@ test('node after node gets the next version, and back while not all have it; the
     await publish(second, 'back')
     await restart(fleet, second, next)
     await publish(third, 'two of three')
+    const gateIs = (row: RegExp) => eventually(async () => row.test((await third.run('gates')).stdout), String(row))
+    await gateIs(new RegExp(`^${FEATURE} +shut +${first.name}$`, 'm'))
+    expect(await second.run('gates', 'hold')).toMatchObject({ code: 0 })
     await restart(fleet, first, next)
     expect(await versions(third)).toEqual([NEXT, NEXT, NEXT])
     await publish(third, 'all')
+    await gateIs(new RegExp(`^${FEATURE} +shut +-$[^]*^Gates are held`, 'm'))
+    expect(await second.run('gates', 'release')).toMatchObject({ code: 0 })
+    await gateIs(new RegExp(`^${FEATURE} +open`, 'm'))
 
     // From now on all rely on it. A program that lacks it is told so, and ends; the others go on.
     await third.kill('SIGTERM')
