@@ -185,8 +185,9 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Services take the pod out first; then SIGTERM moves leaders and clients to the other nodes.
-              exec: { command: [ sleep, "5" ] }
+              # Services take the pod out first; then leaders and clients move to the other nodes, at a bounded rate. SIGTERM ends
+              # the connections that are left. A drain that fails, as when all pods go, holds nothing up.
+              exec: { command: [ sh, -c, "sleep 5; timeout 20 flockmq drain -c /etc/flockmq/flockmq.yml; true" ] }
           resources:
             requests: { cpu: "1", memory: 2Gi }
             # The node takes no connections above three quarters of it.

@@ -189,7 +189,10 @@ describe('kubernetes', () => {
   })
 
   test('a pod that ends has the time that it takes; no variables of services are taken for configuration', () => {
-    const before = Number(container.lifecycle.preStop.exec.command[1])
+    const script = /^sleep (\d+); timeout (\d+) flockmq drain -c (\S+); true$/
+    const [, sleep, drain, file] = script.exec(container.lifecycle.preStop.exec.command[2])!
+    expect(file).toBe(container.args[2])
+    const before = Number(sleep) + Number(drain)
     expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(before + config.node.stopSecondsMax)
     expect(pod.enableServiceLinks).toBe(false)
     for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe']) {
