@@ -19,9 +19,9 @@ export const CHANNEL = {
   clients: 7,
   /** mqtt: a message for one member of a shared group of another node. */
   group: 8,
-  /** dist: matches for a node without leases of its own. */
+  /** Kept for dist, and not in use: matches for a node without leases of its own. */
   match: 9,
-  /** dist: changes of routes for nodes without a replica. */
+  /** Kept for dist, and not in use: changes of routes for nodes without a replica. */
   routeFeed: 10,
   /** inbox: what is pushed to a session's node. */
   inboxFeed: 11,
