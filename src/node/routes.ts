@@ -34,7 +34,7 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
     ...rangeRoutes(desk),
     ...messageRoutes({
       services: services.parts,
-      ...{ settings, clock, packetBytesMax, roles: config.node.roles },
+      ...{ settings, events, clock, packetBytesMax, roles: config.node.roles },
       cluster: { control: cluster.control, members: () => cluster.roster.list().members },
     }),
     ...tenantRoutes({ ranges, settings, quotas, retain: services.parts.retain, cluster, log }),

@@ -199,7 +199,11 @@ export const EVENTS = {
     sentence: 'A retained message was set.',
     detail: { topic: 'string', bytes: 'number' },
   },
-  'retain.cleared': { level: 'debug', sentence: 'A retained message was removed.', detail: { topic: 'string' } },
+  'retain.cleared': {
+    level: 'debug',
+    sentence: 'A retained message was removed, or a number of them by their age.',
+    detail: { topic: 'string', count: 'number' },
+  },
   'retain.matched': {
     level: 'debug',
     sentence: 'The retained messages of a new subscription were read.',

@@ -28,11 +28,12 @@ import type { Unfinished } from '../session/share.ts'
 import { Backlog } from './backlog.ts'
 import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
-import { fanoutExcess, queueExcess, retainExcess } from './fanout-limits.ts'
+import { fanoutExcess, queueExcess } from './fanout-limits.ts'
 import { GroupDelivery } from './group-delivery.ts'
 import type { LocalTable } from './local-table.ts'
 import type { OtherNodes } from './other-nodes.ts'
 import { Publication } from './publication.ts'
+import { Retainer } from './retainer.ts'
 import { TopicCache, type TopicSlot } from './topic-cache.ts'
 import { type Published, type Source, Waiter } from './waiter.ts'
 
@@ -72,6 +73,7 @@ export class Router {
   readonly #topics: TopicCache
   readonly #stored = new Publication()
   readonly #groups: GroupDelivery
+  readonly #retainer: Retainer
   readonly #backlog = new Backlog()
 
   constructor(parts: RouterParts) {
@@ -79,6 +81,7 @@ export class Router {
     const { table, node, settings, others = null, random = systemRandom } = parts
     this.#topics = new TopicCache(parts.reservedTopics)
     this.#groups = new GroupDelivery({ table, node, settings, others, random })
+    this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
   }
 
   /** The routes of a topic given as bytes, or the reason code that refuses the topic. */
@@ -379,35 +382,12 @@ export class Router {
   }
 
   #retain(tenant: TenantId, publication: Publication, waiter: Waiter): void {
-    const settings = this.#parts.settings.of(tenant)
-    const traffic = this.#parts.traffic.of(tenant)
-    traffic.retained++
-    traffic.retainedBytes += publication.payloadBytes
-    const use = this.#parts.table.quotas.of(tenant)
-    use.charge(use.rates.retainSetsPerSecond, 1)
-    use.charge(use.rates.retainSetBytesPerSecond, publication.payloadBytes)
     const settle = waiter.expect()
     const received = waiter.early ? () => void settle(null) : undefined
-    const options = { topicsMax: settings.retainTopicsMax, bytesMax: settings.retainBytesMax, received }
-    const { events } = this.#parts
-    const { topic, publisher, qos, payloadBytes: bytes } = publication
-    const fail = (cause: unknown) => {
-      const error = cause instanceof Error ? cause : new Error(String(cause))
-      const reason = failureWord(error) === 'quota' ? 'quota' : 'store'
-      events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })
-      if (reason === 'quota') events.drop('quota', tenant, publisher, topic, qos)
-      settle(error)
-    }
-    const full = bytes === 0 ? null : retainExcess(use, bytes)
-    if (full !== null) return fail(full)
-    const stored = waiter.storing(this.#backlog, tenant, 1, bytes)
-    void this.#parts.retain
-      .set(tenant, publication.message(), options)
-      .then(() => {
-        if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
-        else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
-        settle(null)
-      }, fail)
+    const stored = waiter.storing(this.#backlog, tenant, 1, publication.payloadBytes)
+    void this.#retainer
+      .set(tenant, publication.message(), received)
+      .then(() => settle(null), settle)
       .then(stored)
   }
 }

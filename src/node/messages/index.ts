@@ -1,7 +1,7 @@
 import type { ApiRoute } from '../../api/index.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { MqttParts } from '../../mqtt/index.ts'
-import type { SettingsSource } from '../../plugin/index.ts'
+import { type MqttParts, Retainer } from '../../mqtt/index.ts'
+import type { EventBus, SettingsSource } from '../../plugin/index.ts'
 import { LiveMessages } from './live.ts'
 import { Publisher } from './publisher.ts'
 import { publishForOthers, Relay, type RelayParts, withClients } from './relay.ts'
@@ -13,6 +13,7 @@ import { messageBodyBytes } from './words.ts'
 export interface MessagesParts {
   services: Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'>
   settings: SettingsSource
+  events: EventBus
   clock: Clock
   /** Largest packet that this node takes from a client. */
   packetBytesMax: number
@@ -25,14 +26,17 @@ export interface MessagesParts {
 export function messageRoutes({
   services,
   settings,
+  events,
   clock,
   packetBytesMax,
   roles,
   cluster,
 }: MessagesParts): ApiRoute[] {
   const { router, table, retain, hlc, traffic } = services
+  const { quotas } = table
   const publisher = new Publisher({ router, settings, traffic, hlc, clock, packetBytesMax })
-  const retained = new Retained({ retain, settings, publisher, clock })
+  const retainer = new Retainer({ retain, settings, traffic, quotas, events })
+  const retained = new Retained({ retain, retainer, events, publisher, clock })
   const hasClients = roles.includes('mqtt')
   if (hasClients) publishForOthers(cluster.control, publisher)
   const live = new LiveMessages({

@@ -2,7 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_BYTES } from '../../base/message.ts'
-import type { SettingsSource } from '../../plugin/index.ts'
+import type { Retainer } from '../../mqtt/index.ts'
+import type { EventBus } from '../../plugin/index.ts'
 import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
 import type { Publisher } from './publisher.ts'
 import { type GivenMessage, quote, type ShownMessage, showMessage } from './words.ts'
@@ -10,10 +11,13 @@ import { type GivenMessage, quote, type ShownMessage, showMessage } from './word
 /** Of one page; a message larger than that comes alone. */
 const PAGE_BYTES = 1024 * 1024
 export const PAGE_MESSAGES_MAX = 500
+/** Of what is cleared, which needs no room. */
+const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 
 export interface RetainedParts {
   retain: Retain
-  settings: SettingsSource
+  retainer: Retainer
+  events: Pick<EventBus, 'report'>
   publisher: Publisher
   clock: Clock
 }
@@ -53,7 +57,7 @@ export class Retained {
   /** As a PUBLISH with RETAIN does, for later subscribers only. */
   async set(tenant: TenantId, given: GivenMessage): Promise<{ result: RetainResult }> {
     const message = this.#parts.publisher.accept(tenant, { ...given, retain: true })
-    return { result: await this.#parts.retain.set(tenant, message, this.#limits(tenant)) }
+    return { result: await this.#parts.retainer.set(tenant, message) }
   }
 
   async clear(tenant: TenantId, topic: string): Promise<{ cleared: number }> {
@@ -68,7 +72,9 @@ export class Retained {
   }
 
   async expire(tenant: TenantId, olderThanSeconds: number): Promise<{ cleared: number }> {
-    return { cleared: await this.#parts.retain.expire(tenant, olderThanSeconds) }
+    const count = await this.#parts.retain.expire(tenant, olderThanSeconds)
+    if (count > 0) this.#parts.events.report('retain.cleared', tenant, '', 0, { count })
+    return { cleared: count }
   }
 
   async #page(
@@ -85,15 +91,14 @@ export class Retained {
 
   /** Each by its own time: one that has come since then stays. */
   async #clear(tenant: TenantId, messages: readonly Message[]): Promise<number> {
-    const limits = this.#limits(tenant)
+    const { retain, events } = this.#parts
     const results = await Promise.all(
-      messages.map((message) => this.#parts.retain.set(tenant, { ...message, payload: NO_BYTES }, limits)),
+      messages.map(async (message) => {
+        const result = await retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
+        if (result === 'cleared') events.report('retain.cleared', tenant, '', 0, { topic: message.topic })
+        return result
+      }),
     )
     return results.filter((result) => result === 'cleared').length
-  }
-
-  #limits(tenant: TenantId): RetainLimits {
-    const { retainTopicsMax, retainBytesMax } = this.#parts.settings.of(tenant)
-    return { topicsMax: retainTopicsMax, bytesMax: retainBytesMax }
   }
 }

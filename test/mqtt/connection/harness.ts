@@ -76,6 +76,7 @@ export class Harness {
   readonly retain = new FakeRetain()
   readonly settings: SettingsSource
   readonly quotas: Quotas
+  readonly bus = new EventBus({ clock: this.clock, logger: silentLogger })
   readonly events: BrokerEvent[] = []
   readonly traffic = new TenantTraffic()
   readonly dist: DistService
@@ -87,9 +88,8 @@ export class Harness {
   constructor(given: HarnessOptions = {}) {
     const { options = {}, settings = {}, auth = {}, balancer = stay } = given
     const { others, clients, throttle, userProperties, eachMessage } = given
-    const { clock } = this
+    const { clock, bus } = this
     const log = silentLogger
-    const bus = new EventBus({ clock, logger: log })
     // What each message causes takes another way through the front end: only where a test asks for it.
     const rare = Object.entries(EVENTS).filter(([, spec]) => !('perMessage' in spec))
     const types = eachMessage ? null : rare.map(([type]) => type)

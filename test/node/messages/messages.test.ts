@@ -25,7 +25,7 @@ class Desk {
     const { router, table, traffic, clock } = this.harness
     this.routes = messageRoutes({
       services: { router, table, traffic, retain: this.ranges.client, hlc: new HybridClock() },
-      ...{ settings: this.harness.settings, clock, packetBytesMax: 1 << 20 },
+      ...{ settings: this.harness.settings, events: this.harness.bus, clock, packetBytesMax: 1 << 20 },
       roles: through === null ? ['mqtt'] : ['api'],
       cluster: {
         members: () => [{ name: 'n1', state: 'alive', roles: ['mqtt'] } as unknown as Member],
@@ -294,6 +294,16 @@ test('retained messages: set, listed in pages, shown, cleared', async () => {
   expect(await desk.ask('DELETE /retained')).toMatch(/^INVALID_ARGUMENT: .*filter=/)
   expect(await desk.ask('DELETE /retained', { query: { filter: 'a/+' } })).toEqual({ cleared: 3, next: null })
   expect(await desk.ask('GET /retained')).toEqual({ messages: [], next: null })
+})
+
+test('what is done to retained messages by hand is told as that of clients is', async () => {
+  const desk = await new Desk().start()
+  for (const topic of ['a', 'b', 'c']) await desk.ask('PUT /retained/message', { body: { topic, payload: 'xy' } })
+  for (let i = 0; i < 2; i++) await desk.ask('DELETE /retained/message', { query: { topic: 'a' } })
+  await desk.ask('POST /retained/expire', { body: { olderThanSeconds: 0 } })
+  const details = (type: string) => desk.harness.eventsOf(type).map(({ detail }) => detail)
+  expect(details('retain.stored')).toEqual(['a', 'b', 'c'].map((topic) => ({ topic, bytes: 2 })))
+  expect(details('retain.cleared')).toEqual([{ topic: 'a' }, { count: 2 }])
 })
 
 test('a reader may have what is retained first', async () => {

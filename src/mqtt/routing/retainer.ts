@@ -1,0 +1,56 @@
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import { type EventBus, failureWord, type QuotaBook, type SettingsSource } from '../../plugin/index.ts'
+import type { Retain, RetainResult } from '../../retain/index.ts'
+import type { TenantTraffic } from '../connection/tenant-traffic.ts'
+import { retainExcess } from './fanout-limits.ts'
+
+export interface RetainerParts {
+  retain: Retain
+  settings: SettingsSource
+  traffic: TenantTraffic
+  quotas: QuotaBook
+  events: Pick<EventBus, 'drop' | 'report'>
+}
+
+/** Retains a message within its tenant's quotas, and tells of it: the same for one that is published and one that is set by hand. */
+export class Retainer {
+  readonly #parts: RetainerParts
+
+  constructor(parts: RetainerParts) {
+    this.#parts = parts
+  }
+
+  /** @param received see `RetainSetOptions` */
+  async set(tenant: TenantId, message: Message, received?: () => void): Promise<RetainResult> {
+    const { retain, settings, quotas, events } = this.#parts
+    const { topic, publisher } = message
+    const bytes = message.payload.length
+    const traffic = this.#parts.traffic.of(tenant)
+    traffic.retained++
+    traffic.retainedBytes += bytes
+    const use = quotas.of(tenant)
+    use.charge(use.rates.retainSetsPerSecond, 1)
+    use.charge(use.rates.retainSetBytesPerSecond, bytes)
+    const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
+    try {
+      const full = bytes === 0 ? null : retainExcess(use, bytes)
+      if (full !== null) throw full
+      const result = await retain.set(tenant, message, { topicsMax, bytesMax, received })
+      if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
+      else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
+      return result
+    } catch (cause) {
+      const error = cause instanceof Error ? cause : new Error(String(cause))
+      this.#failed(tenant, message, error)
+      throw error
+    }
+  }
+
+  #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
+    const { events } = this.#parts
+    const reason = failureWord(error) === 'quota' ? 'quota' : 'store'
+    events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })
+    if (reason === 'quota') events.drop('quota', tenant, publisher, topic, qos)
+  }
+}
