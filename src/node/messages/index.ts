@@ -34,7 +34,7 @@ export function messageRoutes({
 }: MessagesParts): ApiRoute[] {
   const { router, table, retain, hlc, traffic } = services
   const { quotas } = table
-  const publisher = new Publisher({ router, settings, traffic, hlc, clock, packetBytesMax })
+  const publisher = new Publisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
   const retainer = new Retainer({ retain, settings, traffic, quotas, events })
   const retained = new Retained({ retain, retainer, events, publisher, clock })
   const hasClients = roles.includes('mqtt')

@@ -6,7 +6,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import type { Router, TenantTraffic } from '../../mqtt/index.ts'
-import type { SettingsSource, TenantSettings } from '../../plugin/index.ts'
+import type { QuotaBook, RateName, SettingsSource, TenantSettings } from '../../plugin/index.ts'
 import { type GivenMessage, quote, toMessage } from './words.ts'
 
 /** What is published over HTTP and not answered yet: of more, callers are asked to come again. */
@@ -14,10 +14,15 @@ const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** What a message costs beside its bytes. */
 const MESSAGE_BYTES = 256
 
+/** The rates that would slow a client, by what a message needs. */
+const ANY: readonly RateName[] = ['inboundMessagesPerSecond', 'inboundBytesPerSecond', 'persistentFanoutBytesPerSecond']
+const RETAINING: readonly RateName[] = ['retainSetsPerSecond', 'retainSetBytesPerSecond']
+
 export interface PublisherParts {
   router: Router
   settings: SettingsSource
   traffic: TenantTraffic
+  quotas: QuotaBook
   hlc: HybridClock
   clock: Clock
   /** The node's own limit; the tenant's counts too. */
@@ -70,9 +75,9 @@ export class Publisher {
     return Promise.all(messages.map((given) => this.publish(tenant, given).catch(outcomeOf)))
   }
 
-  /** The message, where a client of the tenant could publish it. */
+  /** The message, where a client of the tenant could publish it now; it counts towards the tenant's rates. */
   accept(tenant: TenantId, given: GivenMessage, payload: Uint8Array | null = null): Message {
-    const { router, settings, traffic, hlc, clock } = this.#parts
+    const { router, settings, traffic, quotas, hlc, clock } = this.#parts
     const topic = Buffer.from(given.topic)
     const slot = router.find(tenant, topic, 0, topic.length)
     if (typeof slot === 'number') {
@@ -84,6 +89,13 @@ export class Publisher {
     message.topic = slot.entry.topic
     const bytes = packetBytes(message)
     this.#check(settings.of(tenant), given, message, bytes)
+    const use = quotas.of(tenant)
+    const spent = use.spent(ANY) ?? (message.retain ? use.spent(RETAINING) : null)
+    if (spent !== null) {
+      const why = `tenant "${tenant}" has used up its ${spent}; send it again later`
+      throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(given.topic)}: ${why}`)
+    }
+    use.receive(1, bytes)
     traffic.of(tenant).receive(message.qos, 1, bytes)
     return message
   }

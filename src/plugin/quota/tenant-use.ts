@@ -55,6 +55,17 @@ export class TenantUse {
     this.charge(this.rates.inboundBytesPerSecond, bytes)
   }
 
+  /** For whoever cannot be slowed, and is refused instead: the first of these rates that is used up; null where none is. */
+  spent(names: readonly RateName[]): RateName | null {
+    for (const name of names) {
+      const rate = this.rates[name]
+      if (rate.room >= 0 && !rate.denied) continue
+      rate.starved = rate.exceeded = true
+      return name
+    }
+    return null
+  }
+
   /** Lets somebody wait until the tenant is slowed no more; in order, one at a time. */
   hold(who: Held): void {
     this.#held.add(who)

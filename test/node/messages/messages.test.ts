@@ -6,7 +6,7 @@ import type { InboxId } from '../../../src/base/ids.ts'
 import type { Answerer, Control, Question } from '../../../src/node/cluster/control.ts'
 import type { Member } from '../../../src/node/cluster/roster.ts'
 import { messageRoutes } from '../../../src/node/messages/index.ts'
-import type { TenantSettings } from '../../../src/plugin/index.ts'
+import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
 import { LocalRanges } from '../../retain/harness.ts'
@@ -20,8 +20,8 @@ class Desk {
   readonly routes: ApiRoute[]
 
   /** @param through the node that publishes for this one, which then has no clients */
-  constructor(settings: Partial<TenantSettings> = {}, through: Desk | null = null) {
-    this.harness = new Harness({ settings })
+  constructor(settings: Partial<TenantSettings> = {}, through: Desk | null = null, throttle?: ThrottlePlugin) {
+    this.harness = new Harness({ settings, ...(throttle && { throttle }) })
     const { router, table, traffic, clock } = this.harness
     this.routes = messageRoutes({
       services: { router, table, traffic, retain: this.ranges.client, hlc: new HybridClock() },
@@ -41,6 +41,7 @@ class Desk {
 
   async start(): Promise<this> {
     await this.harness.start()
+    this.harness.quotas.start()
     return this
   }
 
@@ -149,6 +150,40 @@ test('what no client may publish is refused, with the reason that it would get',
     expect(await desk.ask('POST /publish', { body })).toMatch(expected)
   }
   expect(await desk.ask('POST /publish', { body: { topic: 'a', payload: 'x'.repeat(1017) } })).toEqual(NOBODY)
+})
+
+test.each([
+  ['inboundMessagesPerSecond', 8, 'POST /publish', false],
+  ['inboundBytesPerSecond', 1_000, 'POST /publish', false],
+  ['retainSetsPerSecond', 8, 'POST /publish', true],
+  ['inboundMessagesPerSecond', 8, 'PUT /retained/message', true],
+  ['retainSetsPerSecond', 8, 'PUT /retained/message', true],
+  ['retainSetBytesPerSecond', 1_000, 'PUT /retained/message', true],
+])('above its %s of %d a tenant is refused by %s, until there is room again', async (resource, limit, route, retain) => {
+  const desk = await new Desk({ [`${resource}Max`]: limit }).start()
+  const send = () => desk.ask(route, { body: { topic: 'a', payload: 'x'.repeat(100), retain } })
+  for (let i = 0; i < 3; i++) expect(await send()).toBeTypeOf('object')
+  expect(await send()).toMatch(new RegExp(`^QUOTA_EXCEEDED: .* has used up its ${resource};`))
+  const plain = await desk.ask('POST /publish', { body: { topic: 'a' } })
+  expect(typeof plain).toBe(resource.startsWith('retain') ? 'object' : 'string')
+  await desk.harness.run(1_100)
+  expect(await send()).toBeTypeOf('object')
+  expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
+})
+
+test('the throttle plugin has its say, of rates and of what is retained', async () => {
+  let lacking = 'retainTopics'
+  const desk = await new Desk({}, null, { hasResource: (_tenant, resource) => resource !== lacking }).start()
+  const body = { topic: 'a', payload: 'x' }
+  expect(await desk.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* may retain no more/)
+  lacking = 'inboundBytesPerSecond'
+  await desk.harness.run(300)
+  expect(await desk.ask('POST /publish/batch', { body: { messages: [body] } })).toMatchObject({
+    outcomes: [{ reasonCode: 0x97, code: 'QUOTA_EXCEEDED' }],
+  })
+  lacking = ''
+  await desk.harness.run(300)
+  expect(await desk.ask('POST /publish', { body })).toEqual(NOBODY)
 })
 
 test('it is answered when it is stored, and a failure is told', async () => {
