@@ -7,6 +7,7 @@ import type { RangeClient } from '../kv/client/client.ts'
 import { Allowance } from './allowance.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
 import { type OtherNodes, UnderWayElsewhere } from './elsewhere.ts'
+import { RetainFull } from './errors.ts'
 import type { RetainObserver } from './observer.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
 import type { RetainAnswer, RetainQuery } from './store/coprocessor.ts'
@@ -122,9 +123,9 @@ export class RetainClient implements Retain {
     if (response.type !== 'set') throw unexpected()
     this.#allowance.note(tenant, key, response.usage)
     const { result } = response
-    if (result !== 'quota-topics' && result !== 'quota-bytes') return result
-    const bound = result === 'quota-topics' ? `${options.topicsMax} topics` : `${options.bytesMax} bytes`
-    throw new BrokerError('QUOTA_EXCEEDED', `Cannot retain a message: tenant "${tenant}" may retain ${bound}`)
+    if (result === 'quota-topics') throw new RetainFull(tenant, 'topics', options.topicsMax)
+    if (result === 'quota-bytes') throw new RetainFull(tenant, 'bytes', options.bytesMax)
+    return result
   }
 
   async #page(key: Uint8Array, query: RetainQuery): Promise<RetainPage> {

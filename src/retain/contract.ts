@@ -6,7 +6,7 @@ export interface Retain {
   /**
    * Stores `message` as its topic's retained message, or clears it where the payload is empty. Resolves when committed.
    * A message older (by timestamp) than the stored one changes nothing.
-   * Errors: QUOTA_EXCEEDED, OVERLOADED, NO_QUORUM.
+   * Errors: QUOTA_EXCEEDED (`RetainFull`), OVERLOADED, NO_QUORUM.
    */
   set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult>
   /** The retained message of one topic. Never an expired one. */

@@ -10,6 +10,7 @@ import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.t
 
 export type { RetainRanges } from './client.ts'
 export type * from './contract.ts'
+export { RetainFull } from './errors.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { verifyRetain } from './store/verify.ts'
 

@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { type EventBus, failureWord, type QuotaBook, type SettingsSource } from '../../plugin/index.ts'
-import type { Retain, RetainResult } from '../../retain/index.ts'
+import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
 import type { TenantTraffic } from '../connection/tenant-traffic.ts'
 import { retainExcess } from './fanout-limits.ts'
 
@@ -48,7 +48,11 @@ export class Retainer {
   }
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
-    const { events } = this.#parts
+    const { events, quotas } = this.#parts
+    // Only its range knows what the tenant has.
+    if (error instanceof RetainFull) {
+      quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
+    }
     const reason = failureWord(error) === 'quota' ? 'quota' : 'store'
     events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })
     if (reason === 'quota') events.drop('quota', tenant, publisher, topic, qos)

@@ -9,6 +9,7 @@ import { messageRoutes } from '../../../src/node/messages/index.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
+import { figuresOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
 
 /** A front end in memory with the routes of messages: `ask('POST /publish', { body })`. */
@@ -159,17 +160,20 @@ test.each([
   ['inboundMessagesPerSecond', 8, 'PUT /retained/message', true],
   ['retainSetsPerSecond', 8, 'PUT /retained/message', true],
   ['retainSetBytesPerSecond', 1_000, 'PUT /retained/message', true],
-])('above its %s of %d a tenant is refused by %s, until there is room again', async (resource, limit, route, retain) => {
-  const desk = await new Desk({ [`${resource}Max`]: limit }).start()
-  const send = () => desk.ask(route, { body: { topic: 'a', payload: 'x'.repeat(100), retain } })
-  for (let i = 0; i < 3; i++) expect(await send()).toBeTypeOf('object')
-  expect(await send()).toMatch(new RegExp(`^QUOTA_EXCEEDED: .* has used up its ${resource};`))
-  const plain = await desk.ask('POST /publish', { body: { topic: 'a' } })
-  expect(typeof plain).toBe(resource.startsWith('retain') ? 'object' : 'string')
-  await desk.harness.run(1_100)
-  expect(await send()).toBeTypeOf('object')
-  expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
-})
+])(
+  'above its %s of %d a tenant is refused by %s, until there is room again',
+  async (resource, limit, route, retain) => {
+    const desk = await new Desk({ [`${resource}Max`]: limit }).start()
+    const send = () => desk.ask(route, { body: { topic: 'a', payload: 'x'.repeat(100), retain } })
+    for (let i = 0; i < 3; i++) expect(await send()).toBeTypeOf('object')
+    expect(await send()).toMatch(new RegExp(`^QUOTA_EXCEEDED: .* has used up its ${resource};`))
+    const plain = await desk.ask('POST /publish', { body: { topic: 'a' } })
+    expect(typeof plain).toBe(resource.startsWith('retain') ? 'object' : 'string')
+    await desk.harness.run(1_100)
+    expect(await send()).toBeTypeOf('object')
+    expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
+  },
+)
 
 test('the throttle plugin has its say, of rates and of what is retained', async () => {
   let lacking = 'retainTopics'
@@ -339,6 +343,21 @@ test('what is done to retained messages by hand is told as that of clients is', 
   const details = (type: string) => desk.harness.eventsOf(type).map(({ detail }) => detail)
   expect(details('retain.stored')).toEqual(['a', 'b', 'c'].map((topic) => ({ topic, bytes: 2 })))
   expect(details('retain.cleared')).toEqual([{ topic: 'a' }, { count: 2 }])
+})
+
+test.each([
+  ['retainTopics', 1],
+  ['retainBytes', 1_000],
+])('a tenant that reaches its %s is told of and counted', async (resource, limit) => {
+  const desk = await new Desk({ [`${resource}Max`]: limit }).start()
+  const set = (topic: string) => desk.ask('PUT /retained/message', { body: { topic, payload: 'x'.repeat(600) } })
+  expect(await set('a')).toEqual({ result: 'stored' })
+  expect(await set('b')).toMatch(/^QUOTA_EXCEEDED/)
+  await desk.harness.run(1_100)
+  expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
+  expect(figuresOf(desk.harness.quotas)).toEqual({
+    [`flockmq_quota_exceeded_seconds_total{tenant=default,resource=${resource}}`]: 1,
+  })
 })
 
 test('a reader may have what is retained first', async () => {
