@@ -8,7 +8,7 @@ import { getsRetained } from '../session/subscriptions.ts'
 import type { Connection } from './connection.ts'
 import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
-import { refusalOf, type Subscribed, type Subscriptions } from './subscriptions.ts'
+import { claimPersistent, refusalOf, type Subscribed, type Subscriptions } from './subscriptions.ts'
 import { withoutDenied } from './withdrawals.ts'
 
 /** Most entries that a feed may have under way: see `FeedEntry.packetId`. */
@@ -134,12 +134,9 @@ export class PersistentSubscriptions implements Subscriptions {
     const { filterBytesPerSessionMax } = this.#connection.session.settings!
     const bytes = Buffer.byteLength(request.filter)
     const fits = this.#filters.bytes + this.#claimedBytes + bytes <= filterBytesPerSessionMax
-    const { persistentSubscriptions, sharedSubscriptions } = this.#connection.use.totals
-    const concerned = isShared(request.filter)
-      ? [persistentSubscriptions, sharedSubscriptions]
-      : [persistentSubscriptions]
-    if (!fits || !concerned.every((total) => total.fits())) return { ...request, refusal: REASON.QUOTA_EXCEEDED }
-    for (const total of concerned) total.claim(1)
+    if (!fits || !claimPersistent(this.#connection.use, request.filter)) {
+      return { ...request, refusal: REASON.QUOTA_EXCEEDED }
+    }
     this.#claimedBytes += bytes
     return request
   }

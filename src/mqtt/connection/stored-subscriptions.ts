@@ -1,9 +1,9 @@
 import { type Inbox, type InboxHead, NO_CONNECTION, type Owner } from '../../inbox/index.ts'
-import type { SettingsSource } from '../../plugin/index.ts'
+import type { QuotaBook, SettingsSource } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
 import type { SessionRoutes } from './session-routes.ts'
-import { refusalOf } from './subscriptions.ts'
+import { claimPersistent, refusalOf } from './subscriptions.ts'
 
 /**
  * The subscriptions of sessions whose clients are away, as operators change them. Whoever attaches meanwhile wins: then
@@ -13,18 +13,20 @@ export class StoredSubscriptions {
   readonly #inbox: Inbox
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
+  readonly #quotas: QuotaBook
 
-  constructor(parts: { inbox: Inbox; routes: SessionRoutes; settings: SettingsSource }) {
+  constructor(parts: { inbox: Inbox; routes: SessionRoutes; settings: SettingsSource; quotas: QuotaBook }) {
     this.#inbox = parts.inbox
     this.#routes = parts.routes
     this.#settings = parts.settings
+    this.#quotas = parts.quotas
   }
 
   /** Resolves with the reason code that SUBACK would have. The client's permissions are not known while it is away. */
   async subscribe(head: InboxHead, wish: SubscribeWish): Promise<number> {
     const { filter, options, refusal } = judgeWish(wish, true, this.#settings.of(head.tenant))
     if (refusal !== 0) return refusal
-    if (!(await this.#hasRoom(head, filter))) return REASON.QUOTA_EXCEEDED
+    if (!(await this.#takeRoom(head, filter))) return REASON.QUOTA_EXCEEDED
     const owner = ownerOf(head)
     const [outcome] = await this.#inbox.subscribe(owner, [{ filter, options, pending: true }])
     if (outcome === 'quota') return REASON.QUOTA_EXCEEDED
@@ -40,12 +42,13 @@ export class StoredSubscriptions {
     }
   }
 
-  /** In bytes: the session itself counts its filters. */
-  async #hasRoom(head: InboxHead, filter: string): Promise<boolean> {
+  /** Of the session in bytes, as it counts its filters itself, and of its tenant. */
+  async #takeRoom(head: InboxHead, filter: string): Promise<boolean> {
     const filters = (await this.#inbox.subscriptions(head)).map((known) => known.filter)
     if (filters.includes(filter)) return true
     const bytes = filters.reduce((sum, known) => sum + Buffer.byteLength(known), Buffer.byteLength(filter))
-    return bytes <= this.#settings.of(head.tenant).filterBytesPerSessionMax
+    const fits = bytes <= this.#settings.of(head.tenant).filterBytesPerSessionMax
+    return fits && claimPersistent(this.#quotas.of(head.tenant), filter)
   }
 
   /** Resolves with false where there is no such subscription. */

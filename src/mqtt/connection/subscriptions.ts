@@ -1,4 +1,6 @@
+import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { TenantUse } from '../../plugin/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 
 export interface Subscribed {
@@ -29,4 +31,13 @@ export function refusalOf(error: unknown): number {
   const code = error instanceof Error && 'reasonCode' in error ? error.reasonCode : 0x80
   // MQTT 5.0 3.9.3 knows these of ours; anything else is an unspecified error.
   return code === 0x83 || code === 0x87 || code === 0x97 ? code : 0x80
+}
+
+/** Takes the room for one more subscription of a persistent session; false where its tenant has none. */
+export function claimPersistent({ totals }: TenantUse, filter: string): boolean {
+  const { persistentSubscriptions, sharedSubscriptions } = totals
+  const concerned = isShared(filter) ? [persistentSubscriptions, sharedSubscriptions] : [persistentSubscriptions]
+  if (!concerned.every((total) => total.fits())) return false
+  for (const total of concerned) total.claim(1)
+  return true
 }

@@ -36,14 +36,14 @@ export interface SessionParts {
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
   const { control, roster } = cluster
-  const { dist, inbox, routes } = services.parts
+  const { dist, inbox, routes, table } = services.parts
   const open = mqtt?.sessions ?? null
   const members = () => roster.list().members
   const names = new Names(members)
   const everywhere = new Everywhere(control, members, 'mqtt')
   answerForSessions(control, open)
   const sessions = new Sessions({ everywhere, names, inbox, clock })
-  const stored = new StoredSubscriptions({ inbox, routes, settings })
+  const stored = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
   const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
   const explain = new Explain({
     ...{ control, everywhere, names, inbox, dist: matches(roles) ? dist : null },

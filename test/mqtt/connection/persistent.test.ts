@@ -85,6 +85,7 @@ describe("a persistent session's subscriptions", () => {
     client.transport.close()
     await harness.settle()
     const stored = new StoredSubscriptions({
+      quotas: harness.quotas,
       inbox,
       settings,
       routes: new SessionRoutes({ dist, inbox, settings, clock: harness.clock, log: silentLogger }),

@@ -1,14 +1,14 @@
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { run } from '../../../src/node/cli/index.ts'
-import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { startBroker, TEST_AUTH, type TestBroker } from '../../support/broker.ts'
 
 /** One node in this process, and the commands beside it. */
 let node: TestBroker
 const clients: MqttClient[] = []
 
 beforeAll(async () => {
-  node = await startBroker({ set: ['node.name=n1', 'node.tags=big'] })
+  node = await startBroker({ set: [TEST_AUTH, 'node.name=n1', 'node.tags=big'] })
 })
 
 afterAll(async () => {
@@ -161,4 +161,20 @@ test('traffic: rules are set, listed and removed', async () => {
   for (const prefix of ['*', 'acme']) expect(await flockmq('traffic', 'remove', prefix)).toBe('')
   expect(await flockmq('traffic')).toBe(none)
   expect(await flockmq('traffic', 'remove', 'acme')).toBe('1 flockmq: There is no traffic rule for "acme"\n')
+})
+
+test.each([
+  ['persistentSubscriptionsMax', ''],
+  ['sharedSubscriptionsMax', '$share/g/'],
+])('subs: a session that is away gets no more than its tenant has of %s', async (setting, share) => {
+  const tenant = ['--tenant', setting]
+  await flockmq('settings', 'set', setting, `${setting}=1`)
+  await (await connect('gone', { ...stored, username: `${setting}/u` })).endAsync()
+  while (!(await flockmq('sessions', 'show', 'gone', ...tenant)).includes('\nstate       offline')) {}
+  const add = (filter: string) => flockmq('subs', 'add', 'gone', share + filter, ...tenant)
+  expect(await add('a')).toMatch(/^gone is subscribed/)
+  expect(await add('b')).toMatch(/^1 flockmq: Cannot subscribe .*: quota exceeded/)
+  expect(await add('a')).toMatch(/^gone is subscribed/)
+  await flockmq('sessions', 'end', 'gone', ...tenant)
+  await flockmq('settings', 'unset', setting, setting)
 })
