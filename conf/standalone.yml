@@ -210,8 +210,8 @@ api:
     # name:
     #   # The bearer token itself. Without a value: refused.
     #   token:
-    #   # What it may do, each role with all before it: look; publish and read messages; run the broker; change who
-    #   # may do what. (one of read, publish, operate, admin)
+    #   # What it may do, each role with all before it: look; publish and read messages; look after clients and
+    #   # nodes; change the cluster, and what tenants may. (one of read, publish, operate, admin)
     #   role: read
     #   # The only tenant that it reaches. Without a value: all tenants, and the cluster itself.
     #   tenant:

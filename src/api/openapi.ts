@@ -40,7 +40,8 @@ export const PROBES: readonly Probe[] = [
 ]
 
 const DESCRIPTION = `Any node answers for the whole cluster. Each path needs a role, and a role has all before it:
-${API_ROLES.join(', ')}. Failures are problems (RFC 9457); programs go by their \`code\`.`
+${API_ROLES.join(', ')}. A token of one tenant reaches that tenant's paths alone, and none with \`x-over-tenant\`.
+Failures are problems (RFC 9457); programs go by their \`code\`.`
 
 /** What there is, as OpenAPI 3.1: made from the routes themselves. */
 export function openApi(routes: readonly ApiRoute[]): object {
@@ -93,7 +94,7 @@ const PROBLEM_SCHEMA = {
 }
 
 function operationOf(route: ApiRoute): object {
-  const { method, path, role, tag, summary, params = {}, query = {}, needs = [], body } = route
+  const { method, path, role, tag, summary, params = {}, query = {}, needs = [], body, overTenant } = route
   const inPath = [...path.matchAll(/:(\w+)/g)].map(([, name]) => {
     return { name, in: 'path', required: true, schema: params[name!] ?? { type: 'string' } }
   })
@@ -102,6 +103,7 @@ function operationOf(route: ApiRoute): object {
   })
   return {
     ...{ operationId: nameOf(method, path), tags: [tag], summary, 'x-role': role },
+    ...(overTenant && { 'x-over-tenant': true, description: 'A token of one tenant is refused, whatever its role.' }),
     parameters: [...inPath, ...inQuery],
     ...(body === undefined ? {} : { requestBody: bodyOf(body) }),
     responses: { 200: { description: 'Done', content: answerOf(route) }, default: PROBLEM },

@@ -1,7 +1,10 @@
 import type { TenantId } from '../base/ids.ts'
 import type { EventSink } from './streams.ts'
 
-/** What callers may do, each with all before it: look; publish and read messages; run the broker; change who may what. */
+/**
+ * What callers may do, each with all before it: look; publish and read messages; look after clients and nodes; change the
+ * cluster, and what tenants may.
+ */
 export const API_ROLES = ['read', 'publish', 'operate', 'admin'] as const
 export type ApiRole = (typeof API_ROLES)[number]
 

@@ -23,7 +23,7 @@ export const API_OPTIONS = {
         default: 'read',
         choices: API_ROLES,
         sentence:
-          'What it may do, each role with all before it: look; publish and read messages; run the broker; change who may do what.',
+          'What it may do, each role with all before it: look; publish and read messages; look after clients and nodes; change the cluster, and what tenants may.',
       },
       tenant: {
         type: 'string',

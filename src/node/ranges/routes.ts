@@ -48,7 +48,7 @@ const storeSchema: Schema = {
 export function rangeRoutes({ gather, steering, byHand, departure, gates, names, stores }: Desk): ApiRoute[] {
   const ranges = { tag: 'ranges', role: 'read' } as const
   const nodes = { tag: 'cluster', path: '/decommission/:node' } as const
-  const balancers = { tag: 'balancers', role: 'operate' } as const
+  const balancers = { tag: 'balancers', role: 'admin' } as const
   return [
     {
       ...ranges,
@@ -70,7 +70,7 @@ export function rangeRoutes({ gather, steering, byHand, departure, gates, names,
       answer: ({ params }) => gather.explain(params.id!),
     },
     {
-      ...{ method: 'POST', path: '/ranges/:id/:act', role: 'operate', tag: 'ranges' },
+      ...{ method: 'POST', path: '/ranges/:id/:act', role: 'admin', tag: 'ranges' },
       summary: 'Splits, transfers, moves or merges a range by hand.',
       body: actSchema,
       answer: ({ params, body }) => byHand.act(params.id!, actOf(params.act!, body, names)),
@@ -86,12 +86,12 @@ export function rangeRoutes({ gather, steering, byHand, departure, gates, names,
       answer: ({ params }) => departure.info(params.node!),
     },
     {
-      ...{ ...nodes, method: 'POST', role: 'operate', summary: 'Frees a node of its replicas, then ends it for ever.' },
+      ...{ ...nodes, method: 'POST', role: 'admin', summary: 'Frees a node of its replicas, then ends it for ever.' },
       body: { type: 'object', properties: { yes: { type: 'boolean' } } },
       answer: ({ params, body }) => departure.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
     },
     {
-      ...{ ...nodes, method: 'DELETE', role: 'operate', summary: 'Takes a decommission back that has not ended.' },
+      ...{ ...nodes, method: 'DELETE', role: 'admin', summary: 'Takes a decommission back that has not ended.' },
       answer: ({ params }) => departure.cancel(params.node!),
     },
     {

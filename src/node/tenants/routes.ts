@@ -54,8 +54,9 @@ const QUOTAS: Schema = {
 /** Tenants' settings over HTTP: of one tenant, and of all. */
 export function settingsRoutes(desk: SettingsDesk): ApiRoute[] {
   const read = { method: 'GET', role: 'read', tag: 'settings', result: LIST } as const
-  const change = { method: 'PUT', role: 'operate', tag: 'settings', body: CHANGE, result: LIST } as const
-  const remove = { method: 'DELETE', role: 'operate', tag: 'settings', result: LIST } as const
+  // Settings are what the broker's owner lets a tenant have: nobody widens its own.
+  const remove = { method: 'DELETE', role: 'admin', overTenant: true, tag: 'settings', result: LIST } as const
+  const change = { ...remove, method: 'PUT', body: CHANGE } as const
   return [
     {
       ...{ ...read, path: OWN, summary: 'Lists the settings of a tenant, each with who says it and what is allowed.' },
@@ -105,15 +106,9 @@ function changeIn(request: ApiRequest) {
   if (version !== null && !Number.isSafeInteger(version)) {
     throw new BrokerError('INVALID_ARGUMENT', '"version" must be an integer, as the list of settings shows it')
   }
-  return { settings: settings as Record<string, unknown>, version: version as number | null, by: ownerIn(request) }
+  return { settings: settings as Record<string, unknown>, version: version as number | null, by: request.caller.name }
 }
 
 function removalIn(request: ApiRequest) {
-  return { settings: { [request.params.name!]: null }, version: null, by: ownerIn(request) }
-}
-
-/** Settings are what the broker's owner lets a tenant have: nobody widens its own. */
-function ownerIn({ caller }: ApiRequest): string {
-  if (caller.tenant === null) return caller.name
-  throw new BrokerError('NOT_AUTHORIZED', 'A token of one tenant can read its settings, not change them')
+  return { settings: { [request.params.name!]: null }, version: null, by: request.caller.name }
 }

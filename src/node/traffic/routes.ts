@@ -32,7 +32,7 @@ const RULE: Schema = {
 
 /** Traffic rules, over HTTP. */
 export function trafficRoutes(desk: TrafficDesk): ApiRoute[] {
-  const one = { path: '/traffic/:prefix', role: 'operate', tag: 'traffic' } as const
+  const one = { path: '/traffic/:prefix', role: 'admin', tag: 'traffic' } as const
   return [
     {
       ...{ method: 'GET', path: '/traffic', role: 'read', tag: 'traffic' },

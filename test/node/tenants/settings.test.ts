@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { checkAllowed } from '../../../src/api/callers.ts'
 import type { ApiRequest } from '../../../src/api/index.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -43,6 +44,7 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
     const route = routes.find((each) => each.method === method && each.path === place)!
     if (!('answer' in route)) throw new Error('Settings are no stream')
     const params = { ...(tenant && { tenant }), ...(name && { name }) }
+    checkAllowed(request.caller ?? owner, route, params as ApiRequest['params'])
     return (await route.answer({ params, query: {}, body: null, caller: owner, ...request })) as SettingList
   }
   const set = (body: object, path = '/tenants/acme/settings') => ask('PUT', path, { body })
@@ -131,8 +133,8 @@ describe('settings over HTTP', () => {
     const caller = { name: 'acme', role: 'admin', tenant: acme } as const
     expect(await ask('GET', '/tenants/acme/settings', { caller })).toMatchObject({ tenant: 'acme' })
     const body = { settings: { connectionsMax: 1_000 } }
-    await expect(ask('PUT', '/tenants/acme/settings', { caller, body })).rejects.toThrow(/can read its settings/)
-    await expect(ask('DELETE', '/tenants/acme/settings/maximumQos', { caller })).rejects.toThrow(/can read/)
+    await expect(ask('PUT', '/tenants/acme/settings', { caller, body })).rejects.toThrow(/not for tenants to decide/)
+    await expect(ask('DELETE', '/tenants/acme/settings/maximumQos', { caller })).rejects.toThrow(/not for tenants/)
   })
 })
 

@@ -1,0 +1,52 @@
+/** Who may what on a started node, as its own description says. */
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { startBroker, type TestBroker } from '../support/broker.ts'
+
+const TOKENS = { operate: 'operate-9b1deb4d3b7d', admin: 'admin-1b9d6bcd0bb5' }
+let broker: TestBroker
+
+beforeAll(async () => {
+  const set = Object.entries(TOKENS).flatMap(([role, token]) => [
+    `api.tokens.${role}.token=${token}`,
+    `api.tokens.${role}.role=${role}`,
+  ])
+  broker = await startBroker({ set })
+})
+afterAll(() => broker.stop())
+
+async function operationsWith(field: string, value: unknown): Promise<string[]> {
+  const response = await fetch(`${broker.api}/api/docs/openapi.json`)
+  const { paths } = (await response.json()) as { paths: Record<string, Record<string, Record<string, unknown>>> }
+  const found = Object.entries(paths).flatMap(([path, methods]) =>
+    Object.keys(methods)
+      .filter((method) => methods[method]![field] === value)
+      .map((method) => `${method} ${path.replace('/api/v1', '')}`),
+  )
+  return found.sort()
+}
+
+const SETTINGS = [
+  ...['put /settings', 'delete /settings/{name}'],
+  ...['put /tenants/{tenant}/settings', 'delete /tenants/{tenant}/settings/{name}'],
+]
+
+test('what changes the cluster, or what tenants may, needs the role admin', async () => {
+  const cluster = [
+    ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
+    ...['post /decommission/{node}', 'delete /decommission/{node}'],
+    ...['put /traffic/{prefix}', 'delete /traffic/{prefix}'],
+  ]
+  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS].sort())
+  const statusOf = async (token: string) => {
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
+    const body = '{"settings":{"connectionsMax":5}}'
+    return (await fetch(`${broker.api}/api/v1/tenants/acme/settings`, { method: 'PUT', headers, body })).status
+  }
+  expect([await statusOf(TOKENS.operate), await statusOf(TOKENS.admin)]).toEqual([403, 200])
+})
+
+test('the description says what a token of one tenant cannot do', async () => {
+  expect(await operationsWith('x-over-tenant', true)).toEqual(SETTINGS.toSorted())
+  const page = await (await fetch(`${broker.api}/api/docs`)).text()
+  expect(page.split('Needs the role admin, of a token for all tenants.')).toHaveLength(SETTINGS.length + 1)
+})
