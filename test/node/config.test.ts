@@ -88,7 +88,13 @@ test('the type knows what is filled in', () => {
 
 test('--set comes before the environment, which comes before the file', () => {
   const yaml = 'api: { port: 1001 }\nlog: { level: warn }\nnode: { name: a }\n'
-  const env = { FLOCKMQ_API_PORT: '1002', FLOCKMQ_LOG_LEVEL: 'debug', HOME: '/root', FLOCKMQ_CONFIG: 'x.yml' }
+  const env = {
+    FLOCKMQ_API_PORT: '1002',
+    FLOCKMQ_LOG_LEVEL: 'debug',
+    HOME: '/root',
+    FLOCKMQ_CONFIG: 'x.yml',
+    FLOCKMQ_API_URL: 'http://n1',
+  }
   const { config, origins } = load({ yaml, env, set: ['api.port=1', 'api.port=1003'] })
   expect(config.api.port).toBe(1003)
   expect(config.log.level).toBe('debug')

@@ -1,41 +1,20 @@
-import { resolve } from 'node:path'
+import type { IncomingMessage } from 'node:http'
+import { text as readText } from 'node:stream/consumers'
 import type { Problem } from '../../api/problems.ts'
-import { API_ROLES } from '../../api/routes.ts'
-import type { Config } from '../config/index.ts'
-import { findHolder, type Holder } from '../folder/folder-lock.ts'
-import { apiTokens } from '../options.ts'
 import { CommandError, EXIT } from './exit.ts'
-import { askHttp, type HttpAnswer } from './http.ts'
-import { type ConfigFlags, loadFlags } from './settings.ts'
+import { openHttp } from './http.ts'
+import { type NodeFlags, type Target, targetOf } from './target.ts'
 
 /** For what a node knows by itself. */
 const HTTP_MS_MAX = 5_000
 /** Longer than a node waits for a range: then it says what is wrong with it, and whether a change was made. */
 const ANSWER_MS_MAX = 15_000
 
-/** The process that runs on the data folder. */
-export function requireHolder(data: string): Holder {
-  const holder = findHolder(resolve(data))
-  if (!holder)
-    throw new CommandError(
-      EXIT.notRunning,
-      `No flockmq runs on the data folder "${resolve(data)}": name its own with --data or -c`,
-    )
-  return holder
-}
-
-/** The token of the configuration that may do most, over all tenants; null: there is none. */
-export function tokenOf(config: Config): string | null {
-  const most = apiTokens(config)
-    .filter(({ tenant }) => tenant === null)
-    .sort((a, b) => API_ROLES.indexOf(b.role) - API_ROLES.indexOf(a.role))
-  return most[0]?.token ?? null
-}
-
 /** What a node's HTTP side answers. */
-export async function getJson(url: string, config: Config): Promise<unknown> {
-  const { status, text } = await send(url, config, {})
-  if (status !== 200 && status !== 503) throw new Error(`HTTP ${status}`)
+export async function getJson(target: Target, path: string): Promise<unknown> {
+  const response = await send(target, { path }, AbortSignal.timeout(HTTP_MS_MAX))
+  const text = await readText(response)
+  if (response.statusCode !== 200 && response.statusCode !== 503) throw new Error(`HTTP ${response.statusCode}`)
   return JSON.parse(text)
 }
 
@@ -50,39 +29,46 @@ export interface NodeRequest {
   msMax?: number
 }
 
-/** Asks the node on the data folder. What it refuses, and why, is the failure of the command. */
-export async function askNode<Answer>(flags: ConfigFlags, request: NodeRequest): Promise<Answer> {
-  const { config } = loadFlags(flags)
-  const { pid, api } = requireHolder(config.node.data)
-  const cannot = `Cannot ask process ${pid} to ${request.to}`
-  if (api === '') throw new CommandError(EXIT.failed, `${cannot}: it is still starting`)
-  let response: HttpAnswer
-  try {
-    response = await send(`${api}/api/v1${request.path}`, config, { msMax: ANSWER_MS_MAX, ...request })
-  } catch (error) {
-    throw new CommandError(EXIT.failed, `${cannot} at ${api}: ${(error as Error).message}`, { cause: error })
+/** Asks the node that the options name. What it refuses, and why, is the failure of the command. */
+export async function askNode<Answer>(flags: NodeFlags, request: NodeRequest): Promise<Answer> {
+  return await askTarget(targetOf(flags), request)
+}
+
+export async function askTarget<Answer>(target: Target, request: NodeRequest): Promise<Answer> {
+  const response = await openAnswer(target, request, AbortSignal.timeout(request.msMax ?? ANSWER_MS_MAX))
+  const answer = parsed(await readText(response).catch((error) => failed(target, request, error)))
+  return (answer as Answer | null) ?? failed(target, request, new Error('its answer is no JSON'))
+}
+
+/** An answer that is no refusal, to be read until it ends or `signal` says so. */
+export async function openAnswer(target: Target, request: NodeRequest, signal: AbortSignal): Promise<IncomingMessage> {
+  if (target.api === '') failed(target, request, new Error('it is still starting'))
+  const response = await send(target, { ...request, path: `/api/v1${request.path}` }, signal).catch((error) =>
+    failed(target, request, error),
+  )
+  const { statusCode } = response
+  if (statusCode === 200) return response
+  const { detail } = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
+  if (statusCode === 401) {
+    const which = target.pid === null ? 'one by --token-file or FLOCKMQ_API_TOKEN' : 'the api.token that it runs with'
+    failed(target, request, new Error(`it asks for a token; give ${which}`))
   }
-  const { status, text } = response
-  if (status === 401) {
-    throw new CommandError(
-      EXIT.failed,
-      `${cannot} at ${api}: it asks for a token; give the api.token that it runs with`,
-    )
-  }
-  const answer = parsed(text)
-  if (status === 200 && answer !== null) return answer as Answer
-  const { detail = `${cannot}: HTTP ${status}` } = (answer ?? {}) as Partial<Problem>
+  if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
   throw new CommandError(EXIT.failed, detail)
 }
 
-type Sent = Pick<NodeRequest, 'method' | 'body' | 'msMax'>
+function failed({ pid, api }: Target, { to }: NodeRequest, cause: Error): never {
+  const whom = pid === null ? 'the node' : `process ${pid}`
+  const where = api === '' ? '' : ` at ${api}`
+  throw new CommandError(EXIT.failed, `Cannot ask ${whom} to ${to}${where}: ${cause.message}`, { cause })
+}
 
-function send(url: string, config: Config, { method = 'GET', body, msMax = HTTP_MS_MAX }: Sent): Promise<HttpAnswer> {
-  const token = tokenOf(config)
+type Sent = Pick<NodeRequest, 'path' | 'method' | 'body'>
+
+function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent, signal: AbortSignal) {
   const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }
   if (body !== undefined) headers['content-type'] = 'application/json'
-  const text = body === undefined ? null : JSON.stringify(body)
-  return askHttp(url, { method, headers, body: text, msMax, cert: config.api.tls.cert })
+  return openHttp(api + path, { method, headers, body: body === undefined ? null : JSON.stringify(body), signal, cert })
 }
 
 /** Null: it is no JSON. */

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { examples, integerFrom, WATCH, withConfig } from './command-parts.ts'
+import { examples, integerFrom, WATCH, withNode } from './command-parts.ts'
 import { explain } from './explain.ts'
 import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
 import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'
@@ -75,7 +75,7 @@ function addKick(program: Command, finish: Finish): void {
 }
 
 function addTenants(program: Command, finish: Finish): void {
-  withConfig(program.command('tenants'))
+  withNode(program.command('tenants'))
     .description('List the tenants that have clients connected, with how many.')
     .option('--after <tenant>', 'only names behind this one')
     .option('--limit <n>', 'at most so many, up to 1000', integerFrom(1), 100)
@@ -159,7 +159,7 @@ function addTraces(program: Command, finish: Finish): void {
 }
 
 function addTop(program: Command, finish: Finish): void {
-  withConfig(program.command('top'))
+  withNode(program.command('top'))
     .description('Tell who is busy now: clients by bytes, those that are slow, tenants by messages.')
     .option('--tenant <tenant>', 'only clients of this one')
     .option('--limit <n>', 'of each kind', integerFrom(1), 10)

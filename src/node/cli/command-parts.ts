@@ -8,6 +8,17 @@ export function withConfig(command: Command): Command {
     .option('--data <folder>', 'data folder, the same as --set node.data=FOLDER')
 }
 
+/** The options by which a command finds the node that it asks: on a data folder, or at an address. */
+export function withNode(command: Command): Command {
+  return withConfig(command)
+    .option('--api <url>', 'ask the node at this address, not that on a data folder (also FLOCKMQ_API_URL)')
+    .option(...TOKEN_FILE)
+    .option('--ca <file>', 'with --api: certificates to trust, instead of those that the system trusts')
+}
+
+/** No option takes the token itself: other users of the machine see command lines. */
+export const TOKEN_FILE = ['--token-file <file>', 'holds the token of the API (also FLOCKMQ_API_TOKEN)'] as const
+
 /** Of commands that can look again and again. */
 export const WATCH = ['--watch', 'again every second, until Ctrl-C'] as const
 

@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Health } from '../../base/health.ts'
-import type { Config } from '../config/index.ts'
 import type { ListenerInfo } from '../contract.ts'
-import { type Holder, isAlive } from '../folder/folder-lock.ts'
-import { getJson, requireHolder } from './ask.ts'
+import { isAlive } from '../folder/folder-lock.ts'
+import { getJson } from './ask.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './settings.ts'
+import { type NodeFlags, requireHolder, type Target, targetOf } from './target.ts'
 
 const POLL_MS = 50
 
@@ -36,7 +36,8 @@ export interface NodeStatus {
 }
 
 interface Status {
-  pid: number
+  /** Null: it was named by its address. */
+  pid: number | null
   api: string
   ready: boolean
   reasons: Health['reasons']
@@ -44,24 +45,22 @@ interface Status {
   details: Partial<NodeStatus>
 }
 
-/** Prints how the node on the data folder does. */
-export async function status(flags: ConfigFlags & { json?: boolean }): Promise<number> {
-  const { config } = loadFlags(flags)
-  const holder = requireHolder(config.node.data)
-  const found = await askStatus(holder, config)
+/** Prints how a node does. */
+export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
+  const found = await askStatus(targetOf(flags))
   process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
   return found.ready ? EXIT.ok : EXIT.notReady
 }
 
-async function askStatus(holder: Holder, config: Config): Promise<Status> {
-  const { pid, api } = holder
+async function askStatus(target: Target): Promise<Status> {
+  const { pid, api } = target
   const unreachable = (message: string): Status => {
     return { pid, api, ready: false, reasons: [{ part: 'api', message }], details: {} }
   }
   if (api === '') return unreachable('the node is still starting')
   try {
-    const health = (await getJson(`${api}/readyz`, config)) as Health
-    const details = await getJson(`${api}/api/v1/status`, config).catch(() => ({}))
+    const health = (await getJson(target, '/readyz')) as Health
+    const details = await getJson(target, '/api/v1/status').catch(() => ({}))
     return { pid, api, ready: health.ready, reasons: health.reasons, details: details as Partial<NodeStatus> }
   } catch (error) {
     return unreachable(`${api} does not answer: ${(error as Error).message}`)
@@ -69,7 +68,8 @@ async function askStatus(holder: Holder, config: Config): Promise<Status> {
 }
 
 function formatStatus({ pid, api, ready, reasons, details }: Status): string {
-  return `${ready ? 'ready' : 'not ready'}, pid ${pid}, api ${api || '-'}\n${formatDetails(reasons, details)}`
+  const own = pid === null ? '' : `, pid ${pid}`
+  return `${ready ? 'ready' : 'not ready'}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
 }
 
 /** What keeps a node from serving, its cluster, and where it listens. */

@@ -1,35 +1,28 @@
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { type ClientRequest, request } from 'node:http'
+import { type ClientRequest, type IncomingMessage, request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
-import { text } from 'node:stream/consumers'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 
 export interface HttpRequest {
   method: string
   headers: Record<string, string>
   body: string | null
-  msMax: number
-  /** PEM file that the node shows, as far as the configuration tells. */
+  /** Ends the answer too. */
+  signal: AbortSignal
+  /** PEM file: the certificate that the node shows, or of who has signed it. */
   cert: string | null
 }
 
-export interface HttpAnswer {
-  status: number
-  text: string
-}
-
 /** Asks a node over HTTP. Over TLS its own certificate is known: it need not be for this address, or of an authority. */
-export function askHttp(url: string, { cert, body, msMax, ...options }: HttpRequest): Promise<HttpAnswer> {
+export function openHttp(url: string, { cert, body, ...options }: HttpRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const given = { ...options, agent: false, signal: AbortSignal.timeout(msMax) }
+    const given = { ...options, agent: false }
     const sent: ClientRequest = url.startsWith('https:')
       ? requestOverTls(url, { ...given, ...trustIn(cert) })
       : request(url, given)
     sent.on('error', reject)
-    sent.on('response', (response) => {
-      text(response).then((text) => resolve({ status: response.statusCode!, text }), reject)
-    })
+    sent.on('response', resolve)
     sent.end(body)
   })
 }

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import { STATEFUL_ROLES } from '../roles.ts'
 import { balancers, rules, setRule, unsetRule } from './balancers.ts'
-import { collect, examples, integerFrom, WATCH, withConfig } from './command-parts.ts'
+import { collect, examples, integerFrom, WATCH, withNode } from './command-parts.ts'
 import { decommission } from './decommission.ts'
 import { addGates } from './gates.ts'
 import { actOnRange, explainRange, ranges } from './ranges.ts'
@@ -25,7 +25,7 @@ export function addOperating(program: Command, finish: Finish): void {
 }
 
 function addRanges(program: Command, finish: Finish): void {
-  const command = withConfig(program.command('ranges'))
+  const command = withNode(program.command('ranges'))
     .description('List the ranges of the cluster with their replicas, as all nodes tell them.')
     .addOption(new Option('--service <name>', 'of one service alone').choices(['cluster', ...STATEFUL_ROLES]))
     .option('--json', 'print JSON')
@@ -40,7 +40,7 @@ function addRanges(program: Command, finish: Finish): void {
       ),
     )
     .action(async (flags) => finish(await ranges(flags)))
-  withConfig(command.command('explain'))
+  withNode(command.command('explain'))
     .description('Tell of one range who leads, who lags and why, and what the balancers want next.')
     .argument('<id>', 'range')
     .addHelpText('after', examples('flockmq ranges explain inbox-1', 'flockmq ranges explain dist-1 --json'))
@@ -51,7 +51,7 @@ function addRanges(program: Command, finish: Finish): void {
 
 function addActs(command: Command, finish: Finish): void {
   const add = (name: 'split' | 'transfer' | 'move' | 'merge', description: string, ...shown: string[]) =>
-    withConfig(command.command(name))
+    withNode(command.command(name))
       .description(description)
       .argument('<id>', 'range')
       .addHelpText('after', examples(...shown.map((line) => `flockmq ranges ${name} ${line}`)))
@@ -77,7 +77,7 @@ function addActs(command: Command, finish: Finish): void {
 }
 
 function addStores(program: Command, finish: Finish): void {
-  withConfig(program.command('stores'))
+  withNode(program.command('stores'))
     .description('List what the store of each node holds, and how much room it has.')
     .option('--json', 'print JSON')
     .option(...WATCH)
@@ -86,7 +86,7 @@ function addStores(program: Command, finish: Finish): void {
 }
 
 function addBalancers(program: Command, finish: Finish): void {
-  const command = withConfig(program.command('balancers'))
+  const command = withNode(program.command('balancers'))
     .description('List the balancers of ranges, and what they would do now; switch them, and set their rules.')
     .option('--json', 'print JSON')
     .addHelpText(
@@ -104,7 +104,7 @@ function addBalancers(program: Command, finish: Finish): void {
     ['on', 'true'],
     ['off', 'false'],
   ] as const) {
-    withConfig(command.command(name))
+    withNode(command.command(name))
       .description(`Switch a balancer ${name}, in the whole cluster.`)
       .argument('<name>', 'balancer')
       .addHelpText('after', examples(`flockmq balancers ${name} leader-spread`))
@@ -112,25 +112,25 @@ function addBalancers(program: Command, finish: Finish): void {
         finish(await setRule(`enabled.${balancer}`, value, own.optsWithGlobals()))
       })
   }
-  withConfig(command.command('set'))
+  withNode(command.command('set'))
     .description('Set a rule, in the whole cluster.')
     .argument('<rule>', 'name, as `flockmq balancers rules` shows it')
     .argument('<value>', 'its value')
     .addHelpText('after', examples('flockmq balancers set services.dist.splitBytes 268435456'))
     .action(async (rule, value, _flags, own: Command) => finish(await setRule(rule, value, own.optsWithGlobals())))
-  withConfig(command.command('unset'))
+  withNode(command.command('unset'))
     .description('Take a rule back to what the configuration says, or what is built in.')
     .argument('<rule>', 'name, as `flockmq balancers rules` shows it')
     .addHelpText('after', examples('flockmq balancers unset services.dist.splitBytes'))
     .action(async (rule, _flags, own: Command) => finish(await unsetRule(rule, own.optsWithGlobals())))
-  withConfig(command.command('rules'))
+  withNode(command.command('rules'))
     .description('List all rules in force, each with where it comes from.')
     .addHelpText('after', examples('flockmq balancers rules', 'flockmq balancers rules --json'))
     .action(async (_flags, own: Command) => finish(await rules(own.optsWithGlobals())))
 }
 
 function addRebalance(program: Command, finish: Finish): void {
-  withConfig(program.command('rebalance'))
+  withNode(program.command('rebalance'))
     .description('Send clients of nodes with too many connections to the others, and wait until that is done.')
     .option('--dry-run', 'only tell how many each node has, and would send elsewhere')
     .option(
@@ -174,7 +174,7 @@ function addRecover(program: Command, finish: Finish): void {
 }
 
 function addDecommission(program: Command, finish: Finish): void {
-  withConfig(program.command('decommission'))
+  withNode(program.command('decommission'))
     .description('Free a node of all its replicas, wait, and end it for ever. What it asks is a node of the cluster.')
     .argument('<node>', 'name or id of the node')
     .option('--cancel', 'take it back, while the node is not gone yet')

@@ -2,7 +2,7 @@ import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { check } from './check.ts'
 import { addClients } from './clients.ts'
-import { collect, examples, integerFrom, WATCH, withConfig } from './command-parts.ts'
+import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './command-parts.ts'
 import { completionScript, SHELLS } from './completion.ts'
 import { status, stop } from './control.ts'
 import { startDaemon } from './daemon.ts'
@@ -86,16 +86,23 @@ function addControl(program: Command, finish: (exitCode: number) => void): void 
     .option('--timeout <seconds>', 'how long to wait', integerFrom(1), 30)
     .addHelpText('after', examples('flockmq stop', 'flockmq stop --data /var/lib/flockmq --timeout 60'))
     .action(async (flags) => finish(await stop(flags)))
-  withConfig(program.command('status'))
-    .description('Tell whether the node on a data folder runs and is ready.')
+  withNode(program.command('status'))
+    .description('Tell whether a node runs and is ready.')
     .option('--json', 'print JSON')
-    .addHelpText('after', examples('flockmq status', 'flockmq status --data /var/lib/flockmq --json'))
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq status',
+        'flockmq status --data /var/lib/flockmq --json',
+        'flockmq status --api https://n1.example:8091 --token-file token',
+      ),
+    )
     .action(async (flags) => finish(await status(flags)))
 }
 
 function addMembers(program: Command, finish: (exitCode: number) => void): void {
-  const command = withConfig(program.command('members'))
-    .description('List the nodes of the cluster, as the node on a data folder sees them.')
+  const command = withNode(program.command('members'))
+    .description('List the nodes of the cluster, as one of them sees them.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(
@@ -103,13 +110,13 @@ function addMembers(program: Command, finish: (exitCode: number) => void): void 
       examples('flockmq members', 'flockmq members --data /var/lib/flockmq --json', 'flockmq members show n2'),
     )
     .action(async (flags) => finish(await members(flags)))
-  withConfig(command.command('show'))
+  withNode(command.command('show'))
     .description('Tell of one node: what it is for, who is connected, where it listens, whether it is ready.')
     .argument('<node>', 'name or id')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq members show n2'))
     .action(async (node, _flags, own: Command) => finish(await showMember(node, own.optsWithGlobals())))
-  withConfig(program.command('services'))
+  withNode(program.command('services'))
     .description('List where each service runs, with its share of the work.')
     .option('--json', 'print JSON')
     .option(...WATCH)

@@ -1,6 +1,6 @@
 import { hostname, totalmem } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
-import { CONFIG_FILE_VARIABLE, type LoadedConfig, loadConfig } from '../config/index.ts'
+import { API_URL_VARIABLE, CONFIG_FILE_VARIABLE, type LoadedConfig, loadConfig } from '../config/index.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 /** The options by which every command learns the configuration. */
@@ -12,7 +12,12 @@ export interface ConfigFlags {
   seed?: string[]
 }
 
-/** The configuration of the command line, the environment and the file; the only reader of `process.env`. */
+/** What the environment says of a node that runs elsewhere. The token has the name under which a node takes it. */
+export function apiOfEnvironment(): { url: string | null; token: string | null } {
+  return { url: process.env[API_URL_VARIABLE] || null, token: process.env.FLOCKMQ_API_TOKEN || null }
+}
+
+/** The configuration of the command line, the environment and the file. This file is the only reader of `process.env`. */
 export function loadFlags(flags: ConfigFlags): LoadedConfig {
   const request = {
     file: flags.config ?? process.env[CONFIG_FILE_VARIABLE] ?? null,

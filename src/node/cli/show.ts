@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { EXIT } from './exit.ts'
-import type { ConfigFlags } from './settings.ts'
+import type { NodeFlags } from './target.ts'
 
-export interface ShowFlags extends ConfigFlags {
+export interface ShowFlags extends NodeFlags {
   json?: boolean
 }
 

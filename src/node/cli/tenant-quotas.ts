@@ -3,7 +3,7 @@ import { formatInteger } from '../../base/option-value.ts'
 import { SETTINGS } from '../../plugin/index.ts'
 import type { QuotaInfo, QuotaList } from '../tenants/quota-desk.ts'
 import { askNode } from './ask.ts'
-import { examples, withConfig } from './command-parts.ts'
+import { examples, withNode } from './command-parts.ts'
 import { EXIT } from './exit.ts'
 import { type WatchFlags, watch } from './show.ts'
 import { formatTable } from './table.ts'
@@ -11,7 +11,7 @@ import { tenantPath } from './tenant.ts'
 
 /** The command about what a tenant uses. */
 export function addQuotas(program: Command, finish: (exitCode: number) => void): void {
-  withConfig(program.command('quotas'))
+  withNode(program.command('quotas'))
     .description('Show what a tenant uses in the whole cluster, and how much it may.')
     .argument('<tenant>')
     .option('--all', 'also what it neither uses nor has a limit of')

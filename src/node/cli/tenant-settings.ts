@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import type { SettingInfo, SettingList } from '../tenants/settings-desk.ts'
 import { askNode } from './ask.ts'
-import { examples, integerFrom, withConfig } from './command-parts.ts'
+import { examples, integerFrom, withNode } from './command-parts.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ShowFlags, show } from './show.ts'
 import { formatTable } from './table.ts'
@@ -12,7 +12,7 @@ type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }
 
 /** The commands about tenants' settings. */
 export function addSettings(program: Command, finish: (exitCode: number) => void): void {
-  const command = withConfig(program.command('settings'))
+  const command = withNode(program.command('settings'))
     .description('List the settings of a tenant with who says them, or those that hold for all tenants; change them.')
     .argument('[tenant]', 'left out: what holds for all tenants that have none of their own')
     .option('--changed', 'only those that differ from what is built in')
@@ -30,7 +30,7 @@ export function addSettings(program: Command, finish: (exitCode: number) => void
     )
     .action(async (tenant, flags) => finish(await settings(tenant ?? null, flags)))
   const add = (name: string, description: string, words: string, ...shown: string[]) =>
-    withConfig(command.command(name))
+    withNode(command.command(name))
       .description(description)
       .usage(`[options] <tenant> ${words}`)
       .argument('<words...>', `the tenant, then ${words}; with --all-tenants no tenant`)

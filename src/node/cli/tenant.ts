@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
-import { withConfig } from './command-parts.ts'
+import { withNode } from './command-parts.ts'
 import type { ShowFlags } from './show.ts'
 
 /** Of commands about what belongs to a tenant. */
@@ -10,7 +10,7 @@ export interface TenantFlags extends ShowFlags {
 
 /** @param whose says what of the tenant it is about, such as `whose clients` */
 export function withTenant(command: Command, whose: string): Command {
-  return withConfig(command).option('--tenant <tenant>', whose, DEFAULT_TENANT).option('--json', 'print JSON')
+  return withNode(command).option('--tenant <tenant>', whose, DEFAULT_TENANT).option('--json', 'print JSON')
 }
 
 /** What the node tells of a tenant is below this. */

@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander'
 import type { TrafficList, TrafficRuleInfo } from '../traffic/desk.ts'
 import { askNode } from './ask.ts'
-import { examples, WATCH, withConfig } from './command-parts.ts'
+import { examples, WATCH, withNode } from './command-parts.ts'
 import { EXIT } from './exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from './show.ts'
 import { formatTable } from './table.ts'
 
 /** The commands about which nodes serve which tenants. */
 export function addTraffic(program: Command, finish: (exitCode: number) => void): void {
-  const command = withConfig(program.command('traffic'))
+  const command = withNode(program.command('traffic'))
     .description('List which tenants are served by which nodes; change that.')
     .option('--json', 'print JSON')
     .option(...WATCH)
@@ -22,7 +22,7 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
       ),
     )
     .action(async (flags) => finish(await traffic(flags)))
-  withConfig(command.command('set'))
+  withNode(command.command('set'))
     .description('Have tenants served by nodes with a tag. MQTT 5 clients that come elsewhere are told where to go.')
     .argument('<prefix>', "how the tenants' names begin; '*': all that no other rule fits")
     .requiredOption('--tag <tag>', 'one of node.tags, or zone=ZONE')
@@ -36,7 +36,7 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
     )
     .addHelpText('after', examples('flockmq traffic set acme --tag gold --otherwise none'))
     .action(async (prefix, _flags, own: Command) => finish(await setTraffic(prefix, own.optsWithGlobals())))
-  withConfig(command.command('remove'))
+  withNode(command.command('remove'))
     .description('Remove a rule: its tenants are served as if it had never been.')
     .argument('<prefix>', 'as `flockmq traffic` shows it')
     .addHelpText('after', examples('flockmq traffic remove acme'))

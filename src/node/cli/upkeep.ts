@@ -4,7 +4,7 @@ import { LOG_LEVELS } from '../../base/logging.ts'
 import type { DrainInfo } from '../upkeep/drain.ts'
 import type { LogLevelList } from '../upkeep/log-levels.ts'
 import { askNode } from './ask.ts'
-import { examples, integerFrom, withConfig } from './command-parts.ts'
+import { examples, integerFrom, withNode } from './command-parts.ts'
 import { EXIT } from './exit.ts'
 import { type ShowFlags, show } from './show.ts'
 import { formatTable } from './table.ts'
@@ -17,7 +17,7 @@ const AS_CONFIGURED = 'configured'
 
 /** Commands for nodes that stay. */
 export function addUpkeep(program: Command, finish: (exitCode: number) => void): void {
-  withConfig(program.command('drain'))
+  withNode(program.command('drain'))
     .description(
       'Before maintenance: hand over what a node leads, send its clients to others, and wait until that is done.',
     )
@@ -30,7 +30,7 @@ export function addUpkeep(program: Command, finish: (exitCode: number) => void):
       examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
     )
     .action(async (node, flags) => finish(await drain(node, flags)))
-  withConfig(program.command('log-level'))
+  withNode(program.command('log-level'))
     .description('Show or change how much nodes write to their logs, while they run; a restart takes it back.')
     .addArgument(new Argument('[level]', 'the least important lines to write').choices([...LOG_LEVELS, AS_CONFIGURED]))
     .option('--node <node>', 'of this node alone, by name or id')

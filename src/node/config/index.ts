@@ -37,6 +37,8 @@ export interface LoadedConfig {
 const PREFIX = 'FLOCKMQ_'
 /** The environment's name for `--config`; no key of the configuration. */
 export const CONFIG_FILE_VARIABLE = 'FLOCKMQ_CONFIG'
+/** The same for `--api`. */
+export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
 
 /**
  * The configuration from defaults, file, environment and `--set`, in rising precedence.
@@ -91,8 +93,8 @@ function addFile(layers: Layers, file: string): void {
 
 function addEnvironment(layers: Layers, environment: Readonly<Record<string, string | undefined>>): void {
   for (const [name, text] of Object.entries(environment).sort(([a], [b]) => (a < b ? -1 : 1))) {
-    if (text === undefined || !name.startsWith(PREFIX) || name === CONFIG_FILE_VARIABLE) continue
-    if (isServiceLink(name, text)) continue
+    if (text === undefined || !name.startsWith(PREFIX)) continue
+    if (name === CONFIG_FILE_VARIABLE || name === API_URL_VARIABLE || isServiceLink(name, text)) continue
     layers.addVariable(name.slice(PREFIX.length), text, PREFIX)
   }
 }
