@@ -13,7 +13,9 @@ let node: TestBroker
 
 beforeAll(async () => {
   const { cert, key } = authority.issue('server', '/CN=localhost')
-  node = await startBroker({ set: ['node.name=n1', `api.token=${TOKEN}`, `api.tls.cert=${cert}`, `api.tls.key=${key}`] })
+  node = await startBroker({
+    set: ['node.name=n1', `api.token=${TOKEN}`, `api.tls.cert=${cert}`, `api.tls.key=${key}`],
+  })
 })
 afterAll(async () => {
   await node.stop()
@@ -87,4 +89,32 @@ test('quotas: what a tenant uses, beside its limits', async () => {
   await expect.poll(() => flockmq('quotas', 'acme')).toMatch(/^QUOTA +USED +LIMIT\n(.*\n)*retainTopics +1 +4 +25 %\n/)
   expect(await flockmq('quotas', 'acme')).not.toContain('sharedSubscriptions')
   expect(JSON.parse(await flockmq('quotas', 'acme', '--all', '--json')).quotas).toHaveLength(22)
+})
+
+test('pub and sub go through the API: what is retained, then what comes', async () => {
+  const tenant = ['--tenant', 'news']
+  const properties = ['--property', 'a=1', '--content-type', 'text/plain', '--id', 'desk']
+  expect(await flockmq('pub', '-t', 'n/1', '-m', 'old', '-q', '1', '-r', ...properties, ...tenant)).toBe(
+    'published 1 message to n/1; nobody has subscribed\n',
+  )
+  expect(JSON.parse(await flockmq('sub', '-t', 'n/#', '-C', '1', '--json', ...tenant))).toMatchObject({
+    ...{ topic: 'n/1', payload: 'old', retain: true, clientId: 'desk' },
+    ...{ contentType: 'text/plain', userProperties: { a: '1' } },
+  })
+  printed = ''
+  const reading = start('sub', '--api', node.api, '-t', 'n/#', '-t', 'other', '-C', '2', '-v', ...tenant)
+  await vi.waitUntil(() => printed === 'n/1 old\n', 20_000)
+  expect(await start('pub', '--api', '-t', 'other', '-m', 'grün', ...tenant)).toBe(0)
+  expect(await reading).toBe(0)
+  expect(printed.split('\n').sort()).toEqual(['', 'n/1 old', 'other grün', 'sent 1 message to other'])
+})
+
+test('pub and sub through the API: refusals, and ends', async () => {
+  expect(await flockmq('pub', '-t', '$SYS/a', '-m', 'x')).toMatch(/^1 flockmq: Cannot publish to .*not authorized/)
+  expect(await flockmq('sub', '-t', '$share/g/a')).toMatch(/^1 flockmq: Cannot read messages: .* is shared/)
+  expect(await flockmq('sub', '-t', 'a', '--will-topic', 'w')).toMatch(/^2 flockmq: --will-topic is for an MQTT client/)
+  expect(await flockmq('sub', '-t', 'quiet', '-C', '1', '-W', '1')).toBe('1 flockmq: 0 of 1 messages came\n')
+  // Who names a broker is its client, whatever the environment says.
+  const url = `mqtt://127.0.0.1:${node.port}`
+  expect(await flockmq('pub', '--url', url, '-t', 'a', '-m', 'x')).toBe('sent 1 message to a\n')
 })

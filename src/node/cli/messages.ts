@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { collect, examples, integerFrom, withConfig } from './command-parts.ts'
+import { collect, examples, integerFrom, TOKEN_FILE, withConfig } from './command-parts.ts'
 import { clearRetained, getRetained, listRetained, setRetained } from './retained.ts'
 import { withTenant } from './tenant.ts'
 
@@ -14,7 +14,9 @@ export function addMessages(program: Command, finish: Finish): void {
 
 function addPub(program: Command, finish: Finish): void {
   withClient(program.command('pub'))
-    .description('Publish messages as an MQTT 5 client: to the node on a data folder, or to any broker.')
+    .description(
+      'Publish messages as an MQTT 5 client, to the node on a data folder or to any broker; or through the API.',
+    )
     .requiredOption('-t, --topic <topic>', 'where to')
     .option('-m, --message <text>', 'a text')
     .option('-f, --file <path>', 'the bytes of a file')
@@ -36,6 +38,7 @@ function addPub(program: Command, finish: Finish): void {
         'flockmq pub -t sensors/kitchen -m 21.5 -q 1 --retain',
         'tail -f app.log | flockmq pub -t logs/app --lines',
         'flockmq pub --url mqtts://broker.example:8883 --ca ca.pem --user alice --password -t jobs -f job.json',
+        'flockmq pub --api https://n1.example:8091 --token-file token --tenant acme -t jobs -m go',
       ),
     )
     .action(async (flags) => {
@@ -46,7 +49,7 @@ function addPub(program: Command, finish: Finish): void {
 
 function addSub(program: Command, finish: Finish): void {
   withClient(program.command('sub'))
-    .description('Print messages as an MQTT 5 client gets them, until Ctrl-C.')
+    .description('Print messages as an MQTT 5 client gets them, or as the API tells them, until Ctrl-C.')
     .requiredOption('-t, --topic <filter...>', 'topic filters, such as sensors/# or +/status')
     .option('-q, --qos <level>', 'the highest that is delivered', qos, 0)
     .option('-v, --verbose', 'print the topic before the payload')
@@ -61,6 +64,7 @@ function addSub(program: Command, finish: Finish): void {
         "flockmq sub -t 'sensors/#' -t 'alarms/#' --json",
         'flockmq sub -t jobs/1/status -C 1 -W 10',
         "flockmq sub -t 'orders/#' -q 1 --id worker-1 --session 3600",
+        "flockmq sub --api --tenant acme -t '#' -v",
       ),
     )
     .action(async (flags) => {
@@ -76,9 +80,11 @@ function withClient(command: Command): Command {
       '--url <url>',
       'mqtt://, mqtts://, ws://, wss://host:port or mqtt+unix://path; default the node on the data folder',
     )
+    .option('--api [url]', 'through the HTTP API, not as a client: of this node, or of that which other commands ask')
+    .option(...TOKEN_FILE)
     .option('-u, --user <name>', 'user name')
     .option('-P, --password [text]', 'password; without a text it is asked for')
-    .option('--tenant <tenant>', 'tenant of the user: the same as --user TENANT/NAME')
+    .option('--tenant <tenant>', 'tenant of the user, the same as --user TENANT/NAME; with --api whose messages')
     .option('-i, --id <id>', 'client id; default a random one')
     .option('--session <seconds>', 'keep the session, and what comes for it, after the end; needs --id', integerFrom(1))
     .option('--ca <file>', 'certificates to trust, instead of those that the system trusts')

@@ -3,9 +3,11 @@ import { createInterface } from 'node:readline'
 import { buffer } from 'node:stream/consumers'
 import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
+import { showProperties } from '../messages/words.ts'
 import { describe, type MqttClient } from './client/client.ts'
 import { type ClientFlags, checkTopic, connectClient, unlessLost } from './client/connect.ts'
 import { CommandError, EXIT } from './exit.ts'
+import { type ApiPlace, apiPlaceOf, publishOverApi } from './over-api.ts'
 
 export interface PubFlags extends ClientFlags {
   topic: string
@@ -26,14 +28,14 @@ export interface PubFlags extends ClientFlags {
   json?: boolean
 }
 
-/** Publishes messages as a client does, over the network. */
+/** Publishes messages as a client does, or through the API. */
 export async function pub(flags: PubFlags): Promise<number> {
   checkTopic(flags.topic)
   const payloads = payloadsOf(flags)
   const properties = propertiesOf(flags)
-  const client = await connectClient(flags)
-  const reasons = await unlessLost(client, publishAll(client, payloads, { ...flags, properties }))
-  await client.end()
+  const place = apiPlaceOf(flags)
+  const wish = { ...flags, properties }
+  const reasons = await (place === null ? asClient(payloads, wish) : throughApi(place, payloads, wish))
   const refused = [...reasons.keys()].filter((reason) => reason >= 0x80)
   if (flags.json) process.stdout.write(`${JSON.stringify(summaryOf(flags, reasons))}\n`)
   else if (refused.length === 0) process.stdout.write(`${sentenceOf(flags, reasons)}\n`)
@@ -45,10 +47,36 @@ export async function pub(flags: PubFlags): Promise<number> {
 /** How many messages were answered with which reason code. */
 type Reasons = ReadonlyMap<number, number>
 
+type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
+type Wish = PubFlags & { properties: PublishProperties }
+
+async function asClient(payloads: Payloads, wish: Wish): Promise<Reasons> {
+  const client = await connectClient(wish)
+  const reasons = await unlessLost(client, publishAll(client, payloads, wish))
+  await client.end()
+  return reasons
+}
+
+/** One after the other, which keeps their order. */
+async function throughApi(place: ApiPlace, payloads: Payloads, wish: Wish): Promise<Reasons> {
+  const { topic, qos, retain = false, expiry, id, properties } = wish
+  const common = {
+    ...{ topic, qos, retain, ...showProperties(properties) },
+    ...(expiry === undefined ? {} : { expirySeconds: expiry }),
+    ...(id === undefined ? {} : { clientId: id }),
+  }
+  const reasons = new Map<number, number>()
+  for await (const payload of payloads) {
+    const reason = await publishOverApi(place, { ...common, payloadBase64: payload.toString('base64') })
+    reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+  }
+  return reasons
+}
+
 async function publishAll(
   client: MqttClient,
-  payloads: Iterable<Buffer> | AsyncIterable<Buffer>,
-  { topic, qos, retain = false, properties }: PubFlags & { properties: PublishProperties },
+  payloads: Payloads,
+  { topic, qos, retain = false, properties }: Wish,
 ): Promise<Reasons> {
   const reasons = new Map<number, number>()
   const open = new Set<Promise<void>>()
@@ -66,7 +94,7 @@ async function publishAll(
   return reasons
 }
 
-function payloadsOf(flags: PubFlags): Iterable<Buffer> | AsyncIterable<Buffer> {
+function payloadsOf(flags: PubFlags): Payloads {
   const { message, file, lines, stdin, empty } = flags
   if ([message, file, lines, stdin, empty].filter((given) => given !== undefined).length !== 1) {
     throw new CommandError(EXIT.usage, 'Say what to publish: one of --message, --file, --stdin, --lines and --empty')

@@ -84,7 +84,7 @@ async function expire(flags: TenantFlags & { olderThan?: number }): Promise<numb
   return cleared
 }
 
-function payloadOf({ payload = '', payloadBase64 }: ShownMessage): Buffer {
+export function payloadOf({ payload = '', payloadBase64 }: ShownMessage): Buffer {
   return payloadBase64 === undefined ? Buffer.from(payload) : Buffer.from(payloadBase64, 'base64')
 }
 

@@ -5,6 +5,8 @@ import { showBytes, showProperties } from '../messages/words.ts'
 import { describe, type MqttClient } from './client/client.ts'
 import { type ClientFlags, connectClient, unlessLost } from './client/connect.ts'
 import { CommandError, EXIT } from './exit.ts'
+import { type ApiPlace, apiPlaceOf, readOverApi } from './over-api.ts'
+import { payloadOf } from './retained.ts'
 
 export interface SubFlags extends ClientFlags {
   topic: string[]
@@ -19,10 +21,19 @@ export interface SubFlags extends ClientFlags {
   json?: boolean
 }
 
-/** Prints the messages of some filters as a client gets them, until there were enough or a signal comes. */
+/** Prints the messages of some filters as a client gets them, or the API tells them, until there were enough or a signal comes. */
 export async function sub(flags: SubFlags): Promise<number> {
   const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
-  const { count = Number.POSITIVE_INFINITY, timeout } = flags
+  const { count = Number.POSITIVE_INFINITY } = flags
+  const place = apiPlaceOf(flags)
+  const printed = await (place === null ? asClient(subscriptions, flags) : throughApi(place, flags))
+  if (printed >= count || count === Number.POSITIVE_INFINITY) return EXIT.ok
+  throw new CommandError(EXIT.failed, `${printed} of ${count} messages came`)
+}
+
+/** Resolves with how many were printed. */
+async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise<number> {
+  const { count = Number.POSITIVE_INFINITY } = flags
   let printed = 0
   let enough = () => {}
   const ended = new Promise<void>((resolve) => {
@@ -33,14 +44,44 @@ export async function sub(flags: SubFlags): Promise<number> {
     if (++printed >= count) enough()
     return printed < count
   })
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, enough)
-  const timer = timeout === undefined ? undefined : setTimeout(enough, timeout * 1000)
-  await unlessLost(client, subscribe(client, subscriptions))
-  await unlessLost(client, ended)
-  clearTimeout(timer)
+  const forget = whenOver(flags, enough)
+  try {
+    await unlessLost(client, subscribe(client, subscriptions))
+    await unlessLost(client, ended)
+  } finally {
+    forget()
+  }
   await client.end()
-  if (printed >= count || count === Number.POSITIVE_INFINITY) return EXIT.ok
-  throw new CommandError(EXIT.failed, `${printed} of ${count} messages came`)
+  return printed
+}
+
+/** The same. */
+async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
+  const { topic: filters, retained, count = Number.POSITIVE_INFINITY, json } = flags
+  const over = new AbortController()
+  const forget = whenOver(flags, () => over.abort())
+  let printed = 0
+  try {
+    for await (const message of readOverApi(place, { filters, retained }, over.signal)) {
+      process.stdout.write(json ? `${JSON.stringify(message)}\n` : lineOf(message.topic, payloadOf(message), flags))
+      if (++printed >= count) break
+    }
+  } finally {
+    forget()
+    over.abort()
+  }
+  return printed
+}
+
+/** Calls back at a signal, or when the time is over. The returned function ends that. */
+function whenOver({ timeout }: SubFlags, over: () => void): () => void {
+  const signals = ['SIGINT', 'SIGTERM'] as const
+  for (const signal of signals) process.once(signal, over)
+  const timer = timeout === undefined ? undefined : setTimeout(over, timeout * 1000)
+  return () => {
+    clearTimeout(timer)
+    for (const signal of signals) process.off(signal, over)
+  }
 }
 
 async function subscribe(client: MqttClient, subscriptions: Subscription[]): Promise<void> {
@@ -63,9 +104,9 @@ function subscriptionOf(filter: string, { qos, retained }: SubFlags): Subscripti
 }
 
 /** The payload as it came; with `json` in the words of the HTTP API. */
-function format(message: Publish, { verbose, json }: SubFlags): string | Buffer {
+function format(message: Publish, flags: SubFlags): string | Buffer {
   const { topic, payload, qos, retain, properties } = message
-  if (!json) return Buffer.concat([Buffer.from(verbose ? `${topic} ` : ''), payload, Buffer.from('\n')])
+  if (!flags.json) return lineOf(topic, payload, flags)
   const { messageExpiryInterval: expirySeconds } = properties
   const shown = {
     topic,
@@ -75,4 +116,8 @@ function format(message: Publish, { verbose, json }: SubFlags): string | Buffer 
     ...showProperties(properties),
   }
   return `${JSON.stringify(shown)}\n`
+}
+
+function lineOf(topic: string, payload: Uint8Array, { verbose }: SubFlags): Buffer {
+  return Buffer.concat([Buffer.from(verbose ? `${topic} ` : ''), payload, Buffer.from('\n')])
 }

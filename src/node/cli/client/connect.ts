@@ -6,14 +6,14 @@ import type { ListenerInfo } from '../../contract.ts'
 import { askNode } from '../ask.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { promptHidden } from '../prompt.ts'
-import type { ConfigFlags } from '../settings.ts'
+import type { NodeFlags } from '../target.ts'
 import { openSocket, parseAddress, type TlsFlags } from './address.ts'
 import { MqttClient, type Take } from './client.ts'
 
 const KEEP_ALIVE_SECONDS = 60
 
 /** How `pub` and `sub` come to a broker. */
-export interface ClientFlags extends ConfigFlags, TlsFlags {
+export interface ClientFlags extends NodeFlags, TlsFlags {
   /** Absent: the node on the data folder. */
   url?: string
   user?: string
