@@ -135,7 +135,18 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     subBrokers.set(plugin.name, new SubBrokerGate(plugin, guardOptions))
   }
   const settingsPlugin = await loadOr<SettingsPlugin | null>('settings', options.settings, SETTINGS_SHAPE, null)
-  const settings = new SettingsSource({ configured: options.tenants, plugin: settingsPlugin, logger })
+  const guards = {
+    settings: new PluginGuard('settings', guardOptions),
+    throttle: new PluginGuard('throttle', guardOptions),
+    balancer: new PluginGuard('balancer', guardOptions),
+    userProperties: new PluginGuard('user-properties', guardOptions),
+  }
+  const settings = new SettingsSource({
+    configured: options.tenants,
+    plugin: settingsPlugin,
+    guard: guards.settings,
+    logger,
+  })
   const loadAuth = () => load<AuthPlugin>('auth', options.auth, AUTH_SHAPE)
   const { plugin: authPlugin, trusted } = await chooseAuth(options, guardOptions, loadAuth)
   const auth = new AuthGate(authPlugin, { ...guardOptions, trusted })
@@ -146,11 +157,6 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     if (events.enabled('settings.changed')) events.report('settings.changed', tenant, '', 0, {})
   })
   const endRefresh = settingsPlugin === null ? () => {} : refreshSteadily(settings, clock)
-  const guards = {
-    throttle: new PluginGuard('throttle', guardOptions),
-    balancer: new PluginGuard('balancer', guardOptions),
-    userProperties: new PluginGuard('user-properties', guardOptions),
-  }
   const asked = throttle === unlimited ? unlimited : guardThrottle(throttle, guards.throttle)
   const quotas = new Quotas({ clock, settings, events, throttle: asked })
   quotas.start()
@@ -183,6 +189,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
       events.collect(sink)
       auth.collect(sink)
       quotas.collect(sink)
+      if (settingsPlugin !== null) guards.settings.collect(sink)
       if (throttle !== unlimited) guards.throttle.collect(sink)
       if (balancer !== stay) guards.balancer.collect(sink)
       if (customizer !== null) guards.userProperties.collect(sink)

@@ -94,6 +94,12 @@ export class PluginGuard implements MetricSource {
     }
   }
 
+  /** Counts a call that its caller has made and judged by itself. @param failure null: it went well */
+  note(call: string, asker: Asker, failure: { reason: Failure; message: string } | null): void {
+    this.#callsTotal++
+    if (failure !== null) this.#tell(failure.reason, call, asker, failure.message)
+  }
+
   collect(sink: MetricSink): void {
     const plugin = this.#plugin
     sink.counter('flockmq_plugin_calls_total', 'Questions to plugins.', this.#callsTotal, { plugin })
@@ -134,20 +140,27 @@ export class PluginGuard implements MetricSource {
   }
 
   #count(reason: Failure, call: string, asker: Asker, error: unknown): void {
-    const { clock, events, logger } = this.#options
-    const count = (this.#failures.get(reason) ?? 0) + 1
-    this.#failures.set(reason, count)
+    const { clock, logger } = this.#options
     if (error instanceof UselessAnswer) this.breaker.succeeded()
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') this.breaker.failed(clock.monotonic())
-    const plugin = this.#plugin
-    if (events.enabled('plugin.failed')) {
-      const message = error instanceof Error ? error.message : ''
-      events.report('plugin.failed', asker.tenant, asker.clientId, 0x88, { reason, plugin, call, message })
-    }
+    const count = this.#tell(reason, call, asker, error instanceof Error ? error.message : '')
     // The stack is for whoever wrote the plugin: once for every power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {
-      logger.warn({ plugin, call, count, err: error }, 'A plugin threw')
+      logger.warn({ plugin: this.#plugin, call, count, err: error }, 'A plugin threw')
     }
+  }
+
+  /** Gives how many such failures there were. */
+  #tell(reason: Failure, call: string, { tenant, clientId }: Asker, message: string): number {
+    const count = (this.#failures.get(reason) ?? 0) + 1
+    this.#failures.set(reason, count)
+    this.#options.events.report('plugin.failed', tenant, clientId, 0x88, {
+      reason,
+      plugin: this.#plugin,
+      call,
+      message,
+    })
+    return count
   }
 }
 

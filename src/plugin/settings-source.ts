@@ -1,6 +1,7 @@
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { SettingsPlugin } from './contract.ts'
+import type { Failure, PluginGuard } from './plugin-guard.ts'
 import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
 
 /** Overrides by tenant, as the configuration gives them; `default` holds for every tenant that sets nothing else. */
@@ -9,6 +10,8 @@ export type ConfiguredSettings = { readonly [tenant: string]: Partial<TenantSett
 export interface SettingsSourceOptions {
   configured: ConfiguredSettings
   plugin: SettingsPlugin | null
+  /** Counts the plugin's answers, and tells of those that fail. */
+  guard?: Pick<PluginGuard, 'note'>
   logger: Logger
   /** Tenants without settings of their own that are remembered; the oldest one is forgotten first. */
   tenantsMax?: number
@@ -47,6 +50,8 @@ export class SettingsSource {
   /** Shared by all tenants that nobody gave anything. */
   #base: TenantSettings
   #pluginFailures = 0
+  /** Of a failure: whoever hears of it may ask for settings, and must not hear of it again and again. */
+  #telling = false
   #cursor: MapIterator<TenantId> | null = null
 
   constructor(options: SettingsSourceOptions) {
@@ -184,22 +189,26 @@ export class SettingsSource {
 
   /** What the plugin overrides, without what is invalid. After a throw, a tenant keeps what it has. */
   #provided(tenant: TenantId): Partial<TenantSettings> | null | 'failed' {
-    const { plugin } = this.#options
+    const { plugin, guard } = this.#options
     if (plugin === null) return null
     try {
-      const overrides = plugin.provide(tenant)
-      if (overrides === null || overrides === undefined) return null
-      const { settings, errors } = parseSettings(overrides)
-      if (errors.length > 0) this.#complain(tenant, errors.join('; '))
-      return settings
+      const overrides = plugin.provide(tenant) ?? null
+      const parsed = overrides === null ? null : parseSettings(overrides)
+      if (parsed?.errors.length) this.#complain(tenant, 'shape', parsed.errors.join('; '))
+      else guard?.note('provide', { tenant, clientId: '' }, null)
+      return parsed?.settings ?? null
     } catch (error) {
-      this.#complain(tenant, error instanceof Error ? error.message : String(error))
+      this.#complain(tenant, 'throw', error instanceof Error ? error.message : String(error))
       return 'failed'
     }
   }
 
   /** One line for every power of two: a broken plugin is broken at every refresh. */
-  #complain(tenant: TenantId, problem: string): void {
+  #complain(tenant: TenantId, reason: Failure, problem: string): void {
+    if (this.#telling) return
+    this.#telling = true
+    this.#options.guard?.note('provide', { tenant, clientId: '' }, { reason, message: problem })
+    this.#telling = false
     this.#pluginFailures++
     if ((this.#pluginFailures & (this.#pluginFailures - 1)) !== 0) return
     const count = this.#pluginFailures

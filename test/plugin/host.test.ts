@@ -7,6 +7,7 @@ import {
   type AuthPlugin,
   type AuthResult,
   EventBus,
+  type EventPlugin,
   type ExtendedAuthRequest,
   type PluginHostOptions,
   startPlugins,
@@ -273,6 +274,27 @@ describe('the host', () => {
     set(0)
     clock.advance(5_100)
     expect(plugins.settings.of(tenant('t')).maximumQos).toBe(0)
+  })
+
+  test('a module for settings, whose failures are told and counted like those of the others', async () => {
+    const module = `export default { provide: (tenant) => tenant === 'odd' ? { maximumQos: 7 } : tenant === 'well' ? null : tenant.x.y }`
+    const { plugins } = await start({ 's.mjs': module }, { settings: './s.mjs' })
+    const told: string[] = []
+    const report: EventPlugin['report'] = (event) => {
+      told.push(`${event.type} ${event.tenant} ${event.detail.plugin} ${event.detail.reason}`)
+      // As a sink does that publishes.
+      plugins.settings.of(tenant('ops'))
+    }
+    plugins.events.add({ name: 'test', types: ['plugin.failed', 'settings.changed'], report })
+    for (const name of ['well', 'odd', 'broken']) expect(plugins.settings.of(tenant(name)).maximumQos).toBe(2)
+    expect(told.splice(0)).toEqual(['plugin.failed odd settings shape', 'plugin.failed broken settings throw'])
+    expect(figuresOf(plugins)).toMatchObject({
+      'flockmq_plugin_calls_total{plugin=settings}': 3,
+      'flockmq_plugin_failures_total{plugin=settings,reason=shape}': 1,
+      'flockmq_plugin_failures_total{plugin=settings,reason=throw}': 1,
+    })
+    plugins.settings.set(tenant('well'), { maximumQos: 0 })
+    expect(told).toEqual([expect.stringMatching(/^settings.changed well /)])
   })
 
   test('a module for user properties, whose odd answers leave messages as they came', async () => {
