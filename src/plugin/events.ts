@@ -33,7 +33,6 @@ export const DROP_REASONS = [
   'slow-node', // what waits for the subscriber's node is at its bound
   'link-lost', // a link between nodes was given up
   'quota', // a quota of the tenant is used up
-  'rate', // the publisher is over its rate
   'overload', // the node sheds load
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]

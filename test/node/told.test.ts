@@ -17,3 +17,17 @@ test('a route that could not be taken back is told of, but not where this node s
   const detail = { filter: 'a/#', receiver: 'node', reason: 'timeout', message: 'Cannot run a command in time' }
   expect(told).toEqual([['route.failed', 't', '', 0, detail]])
 })
+
+test('routes that were added and removed are told of', () => {
+  const told: unknown[] = []
+  const events = { enabled: () => true, report: (...event: unknown[]) => told.push(event) } as unknown as EventBus
+  const route = {
+    tenant: 't' as TenantId,
+    filter: 'a/#',
+    receiver: { kind: 'node', node: 'n1' },
+    incarnation: 1,
+  } as const
+  for (const op of ['add', 'remove'] as const) tellRoutes(events)({ op, ...route }, null)
+  const detail = { filter: 'a/#', receiver: 'node' }
+  expect(told).toEqual(['route.added', 'route.removed'].map((type) => [type, 't', '', 0, detail]))
+})

@@ -24,6 +24,12 @@ test('every event of the catalogue is reported somewhere, for each of its reason
   expect(DROP_REASONS.filter((reason) => !text.includes(`'${reason}'`))).toEqual([])
 })
 
+test('every event of the catalogue is named by a test', () => {
+  const files = readdirSync('test', { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.test.ts'))
+  const text = files.map((file) => readFileSync(join('test', file), 'utf8')).join('\n')
+  expect(Object.keys(EVENTS).filter((type) => !text.includes(type))).toEqual([])
+})
+
 test('connections end for the reasons of the catalogue, and for each of them', () => {
   const codes = Object.values(REASON)
   const refused = new Set([...codes.map(refusedWord), 'auth-aborted'])

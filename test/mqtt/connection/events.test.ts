@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
 import { identityOf } from '../session/values.ts'
 import { Harness } from './harness.ts'
 
@@ -59,6 +60,71 @@ test('what becomes of a client and its subscriptions is told', async () => {
     ...['c subscribe.acknowledged news q1', 'c subscribe.denied secret q1', 'c unsubscribe.acknowledged news'],
     ...['c client.disconnected by-client', 'c session.stopped disconnected'],
   ])
+})
+
+const STORED = { clientId: 's', cleanStart: false, properties: { sessionExpiryInterval: 60 } }
+
+test('a client that comes back, and one that shows again who it is, are told of', async () => {
+  const authenticateExtended = async () => ({ result: 'accepted', identity: identityOf(), data: null }) as const
+  const harness = await new Harness({ auth: { authenticateExtended } }).start()
+  await harness.connect(STORED)
+  const properties = { authenticationMethod: 'token' }
+  const client = await harness.connect({ ...STORED, properties: { ...STORED.properties, ...properties } })
+  expect(harness.eventsOf('session.resumed')).toMatchObject([{ clientId: 's', detail: { expirySeconds: 60 } }])
+  tale(harness)
+  client.send({ type: 'auth', reasonCode: 0x19, properties })
+  await client.expect('auth')
+  expect(tale(harness)).toEqual(['s client.authenticated-again'])
+})
+
+test('a subscription that cannot be made, and a message that its subscriber refuses, are told of', async () => {
+  const harness = await new Harness({ settings: { wildcardSubscriptionEnabled: false } }).start()
+  const client = await harness.subscriber('a', 1, { clientId: 'c', version: 5 })
+  const old = await harness.connect({ clientId: 'o', version: 4 })
+  tale(harness)
+  await old.subscribe('a/#', 1)
+  old.publish('a', 'x', { qos: 1 })
+  client.ack('puback', (await client.expect('publish')).packetId, 0x80)
+  await harness.settle()
+  expect(tale(harness)).toEqual(['o subscribe.failed a/# q1 unsupported', 'c deliver.refused id'])
+})
+
+test('a publisher that is gone before its answer is told of', async () => {
+  const harness = await new Harness({ eachMessage: true }).start()
+  await harness.subscriber('a', 1, STORED)
+  const publisher = await harness.connect({ clientId: 'p' })
+  harness.inbox.inserts.shut()
+  publisher.publish('a', 'x', { qos: 1 })
+  await harness.until(() => harness.inbox.inserts.waiting === 1)
+  publisher.transport.close(new Error('reset'))
+  harness.inbox.inserts.open()
+  await harness.settle()
+  expect(tale(harness).filter((line) => line.startsWith('p publish.'))).toEqual([
+    ...['p publish.routed a q1 to=1', 'p publish.acknowledgement-lost a q1 to=1'],
+  ])
+})
+
+test('a message that reaches no queue is told of, also where nobody listens to each message', async () => {
+  const harness = await new Harness().start()
+  await harness.subscriber('a', 1, STORED)
+  const publisher = await harness.connect({ clientId: 'p' })
+  tale(harness)
+  harness.inbox.insertError = new BrokerError('NO_QUORUM', 'No majority')
+  publisher.publish('a', 'x')
+  await harness.settle()
+  expect(tale(harness)).toEqual(['p deliver.failed a q0 unavailable', 'p message.dropped a q0 unavailable'])
+  publisher.publish('a', 'x', { qos: 1 })
+  await harness.settle()
+  expect(tale(harness)).toEqual(['p publish.failed a q1 unavailable', 'p deliver.failed a q1 unavailable'])
+})
+
+test('what a client retains and clears is told', async () => {
+  const harness = await new Harness().start()
+  const publisher = await harness.connect({ clientId: 'p' })
+  tale(harness)
+  for (const payload of ['x', '']) publisher.publish('a', payload, { retain: true })
+  await harness.settle()
+  expect(tale(harness)).toEqual(['p retain.stored a', 'p retain.cleared a'])
 })
 
 const subscription = { qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 0 } as const
