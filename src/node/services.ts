@@ -24,7 +24,7 @@ import {
 import type { AuthGate, EventBus, Quotas, ReservedTopics, SettingsSource } from '../plugin/index.ts'
 import { createRetain, type Retain } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { storedPortions } from './metrics/stored.ts'
+import { retainedPortions, storedPortions } from './metrics/stored.ts'
 import { NodeRoutes } from './node-routes.ts'
 import { joinQuotas } from './tenants/quota-exchange.ts'
 import { tellRoutes } from './told.ts'
@@ -170,7 +170,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
       joined?.collect(sink)
     },
   }
-  const portions = () => [own, ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')), ...traffic.portions()]
+  const portions = () => [own, ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')), ...retainedPortions(retain.tenants(idsOf(ranges, 'retain'))), ...traffic.portions()]
   return {
     parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
     health: () => healthOf(ranges, needsRoutes ? dist : null),

@@ -93,6 +93,10 @@ export class RetainClient implements Retain {
     return this.#observer.stats(led)
   }
 
+  tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats> {
+    return this.#observer.tenants(led)
+  }
+
   async usage(tenant: TenantId): Promise<RetainStats> {
     const sum = { topics: 0, bytes: 0 }
     for (const { topics, bytes } of (await this.#allowance.usages(tenant)).values()) {

@@ -24,6 +24,8 @@ export interface Retain {
   usage(tenant: TenantId): Promise<RetainStats>
   /** @param led the ranges that count; absent: all that are here */
   stats(led?: ReadonlySet<string>): RetainStats
+  /** The same by tenant; who has nothing is not in it. */
+  tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
 }
 
 export type RetainResult = 'stored' | 'cleared' | 'unchanged'

@@ -4,7 +4,7 @@ import { RetainClient, type RetainRanges } from './client.ts'
 import type { Retain } from './contract.ts'
 import type { OtherNodes } from './elsewhere.ts'
 import { RetainObserver } from './observer.ts'
-import type { Usage } from './store/books.ts'
+import type { Counted } from './store/books.ts'
 import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 
@@ -18,7 +18,7 @@ export interface RetainOptions {
   /** Opens the ranges of `retain` in the node's store; queues and batches are bounded by `commandBytes`. */
   serve: (
     coprocessor: RetainCoprocessor,
-    observer: RangeObserver<Usage>,
+    observer: RangeObserver<Counted>,
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
   clock: Pick<Clock, 'after'>

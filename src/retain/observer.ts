@@ -1,24 +1,32 @@
+import type { TenantId } from '../base/ids.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
-import { readHead, type Usage } from './store/books.ts'
-import { booksStart } from './store/schema.ts'
+import { type Counted, readCounted, type Usage } from './store/books.ts'
+import { booksStart, tenantOfStart } from './store/schema.ts'
+
+interface Held {
+  total: Usage
+  /** Who has nothing is not in it. */
+  tenants: Map<TenantId, Usage>
+}
 
 /** What the ranges that are open on this node hold, for figures: nothing is decided by it. */
-export class RetainObserver implements RangeObserver<Usage> {
-  readonly #totals = new Map<string, Usage>()
+export class RetainObserver implements RangeObserver<Counted> {
+  readonly #ranges = new Map<string, Held>()
 
   opened(range: RangeDescriptor, reader: Reader): void {
-    this.#totals.set(range.id, readHead(reader, range)?.total ?? { topics: 0, bytes: 0 })
+    this.closed(range)
+    const counted = readCounted(reader, range)
+    if (counted !== null) this.#note(range.id, counted)
   }
 
-  applied(range: RangeDescriptor, { effects }: Applied<Usage>): void {
-    const total = effects.at(-1)
-    if (total !== undefined) this.#totals.set(range.id, total)
+  applied(range: RangeDescriptor, { effects }: Applied<Counted>): void {
+    for (const counted of effects) this.#note(range.id, counted)
   }
 
   /** The parent's books are made anew, which it tells; in the odd range without room for books nothing is counted. */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
-    if (booksStart(parent) === null) this.#totals.delete(parent.id)
+    if (booksStart(parent) === null) this.closed(parent)
     this.opened(child, reader)
   }
 
@@ -28,16 +36,39 @@ export class RetainObserver implements RangeObserver<Usage> {
   }
 
   closed(range: RangeDescriptor): void {
-    this.#totals.delete(range.id)
+    this.#ranges.delete(range.id)
   }
 
   stats(led?: ReadonlySet<string>): RetainStats {
     const sum = { topics: 0, bytes: 0 }
-    for (const [range, { topics, bytes }] of this.#totals) {
-      if (led !== undefined && !led.has(range)) continue
-      sum.topics += topics
-      sum.bytes += bytes
-    }
+    for (const { total } of this.#held(led)) add(sum, total)
     return sum
   }
+
+  tenants(led?: ReadonlySet<string>): Map<TenantId, RetainStats> {
+    const sums = new Map<TenantId, RetainStats>()
+    for (const { tenants } of this.#held(led)) {
+      for (const [tenant, usage] of tenants) sums.set(tenant, add(sums.get(tenant) ?? { topics: 0, bytes: 0 }, usage))
+    }
+    return sums
+  }
+
+  #held(led?: ReadonlySet<string>): Held[] {
+    return [...this.#ranges].filter(([range]) => led?.has(range) ?? true).map(([, held]) => held)
+  }
+
+  #note(range: string, { total, tenants: changed, anew }: Counted): void {
+    const tenants = (anew ? undefined : this.#ranges.get(range)?.tenants) ?? new Map<TenantId, Usage>()
+    for (const { tenant, topics, bytes } of changed) {
+      if (topics === 0) tenants.delete(tenantOfStart(tenant))
+      else tenants.set(tenantOfStart(tenant), { topics, bytes })
+    }
+    this.#ranges.set(range, { total, tenants })
+  }
+}
+
+function add(sum: RetainStats, { topics, bytes }: Usage): RetainStats {
+  sum.topics += topics
+  sum.bytes += bytes
+  return sum
 }

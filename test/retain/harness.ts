@@ -9,7 +9,7 @@ import { decodeEntry, encodeEntry } from '../../src/kv/range/entry.ts'
 import { Range } from '../../src/kv/range/range.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
-import type { Usage } from '../../src/retain/store/books.ts'
+import type { Counted } from '../../src/retain/store/books.ts'
 import type { RetainCommand, RetainResponse } from '../../src/retain/store/codec.ts'
 import { type RetainAnswer, type RetainQuery, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
 import type { RequestHandler } from '../../src/rpc/index.ts'
@@ -32,7 +32,7 @@ export function message(topic: string, payload: string | Uint8Array, changes: Pa
   }
 }
 
-type AnyRange = Range<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Usage>
+type AnyRange = Range<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
 
 /**
  * Ranges without a store: each command is an entry of its own, written to bytes and read back, and landed at once. Time

@@ -6,6 +6,7 @@ import { type Message, NO_EXPIRY } from '../../src/base/message.ts'
 import { topicMatches } from '../../src/base/topic.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { RetainClient } from '../../src/retain/client.ts'
+import { RetainObserver } from '../../src/retain/observer.ts'
 import { readUsage } from '../../src/retain/store/books.ts'
 import {
   behindBooks,
@@ -14,6 +15,7 @@ import {
   headKey,
   slotBytes,
   TOMBSTONE_MS,
+  tenantOf,
   tenantStart,
   timeKey,
   topicKey,
@@ -35,6 +37,7 @@ function expectExactBooks(ranges: LocalRanges): number {
     counted.topics += usage.topics
     counted.bytes += usage.bytes
   }
+  const byTenant = new Map<TenantId, { topics: number; bytes: number }>()
   for (const each of ranges.keys()) {
     if (behindBooks(each) !== null) continue
     const value = ranges.engine.get('retain', each)!
@@ -45,9 +48,15 @@ function expectExactBooks(ranges: LocalRanges): number {
     }
     actual.topics++
     actual.bytes += slotBytes(each, value)
+    const tenant = tenantOf(each)
+    const { topics, bytes } = byTenant.get(tenant) ?? { topics: 0, bytes: 0 }
+    byTenant.set(tenant, { topics: topics + 1, bytes: bytes + slotBytes(each, value) })
   }
   expect(counted).toEqual(actual)
   expect(ranges.observer.stats()).toEqual(actual)
+  const started = new RetainObserver()
+  for (const { descriptor, reader } of ranges.ranges) started.opened(descriptor, reader)
+  for (const observer of [ranges.observer, started]) expect(observer.tenants()).toEqual(byTenant)
   return uncounted
 }
 

@@ -10,7 +10,7 @@ import { Store } from '../../src/kv/store/store.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { createRetain, retainCoprocessor } from '../../src/retain/index.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
-import type { Usage } from '../../src/retain/store/books.ts'
+import type { Counted } from '../../src/retain/store/books.ts'
 import { commandBytes, type RetainCommand, type RetainResponse } from '../../src/retain/store/codec.ts'
 import type { RetainAnswer, RetainQuery } from '../../src/retain/store/coprocessor.ts'
 import { behindBooks, slotBytes, TOMBSTONE_MS, topicKey } from '../../src/retain/store/schema.ts'
@@ -85,7 +85,7 @@ describe('on a store', () => {
 describe('under chaos', () => {
   test.each(seeds(12))('what was answered is there, and the books are exact, seed %i', async (seed) => {
     const observer = new RetainObserver()
-    const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Usage>({
+    const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>({
       seed,
       coprocessor: retainCoprocessor,
       makeObserver: () => observer,

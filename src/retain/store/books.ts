@@ -20,6 +20,16 @@ export interface Usage {
   bytes: number
 }
 
+/** What an entry has changed in the books: for figures. */
+export interface Counted {
+  /** All tenants together. */
+  total: Usage
+  /** What each one that changed has now, by how its keys begin. */
+  tenants: readonly (Usage & { tenant: Uint8Array })[]
+  /** The books were begun anew: other tenants have nothing in them. */
+  anew: boolean
+}
+
 interface Head {
   /** End of the range that the books were made for; null = open. */
   end: Uint8Array | null
@@ -58,6 +68,8 @@ export class Books {
   /** What the reader shows of these books is deleted by this entry. */
   #cleared = false
   #changed = false
+  /** There were none of this range before this entry. */
+  readonly #anew: boolean
   readonly #usages = new Map<string, TenantUsage>()
   #last: TenantUsage | null = null
 
@@ -66,6 +78,7 @@ export class Books {
     this.#boundary = boundary
     this.start = booksStart(boundary)
     const stored = readHead(reader, boundary)
+    this.#anew = stored === null
     this.#foreign = stored === null && !isEmpty(reader)
     this.#changed = stored === null && !this.#foreign
     this.#head = stored ?? { end: boundary.end ?? null, position: null, total: { topics: 0, bytes: 0 } }
@@ -139,16 +152,16 @@ export class Books {
     }
   }
 
-  /** Writes the changed books; the totals where these may have changed. */
-  finish(writes: Write[]): Usage | null {
+  /** Writes the changed books; the counts where these may have changed. */
+  finish(writes: Write[]): Counted | null {
     if (this.start === null) return null
-    for (const { tenant, topics, bytes, changed } of this.#usages.values()) {
-      if (!changed) continue
+    const tenants = [...this.#usages.values()].filter(({ changed }) => changed)
+    for (const { tenant, topics, bytes } of tenants) {
       const key = usageKey(this.start, tenant)
       writes.push(topics === 0 ? { type: 'delete', key } : { type: 'put', key, value: encodeUsage({ topics, bytes }) })
     }
     if (this.#changed) writes.push({ type: 'put', key: headKey(this.start), value: encodeHead(this.#head) })
-    return this.#changed ? { ...this.#head.total } : null
+    return this.#changed ? { total: { ...this.#head.total }, tenants, anew: this.#anew } : null
   }
 
   #clear(writes: Write[]): void {
@@ -226,6 +239,23 @@ export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array):
   const known = start !== null && readHead(reader, boundary) !== null
   const stored = known ? reader.get(usageKey(start, tenant)) : undefined
   return stored === undefined ? { topics: 0, bytes: 0 } : decodeUsage(stored)
+}
+
+/** All that the books of this boundary have counted; null where there are none. A step for each tenant. */
+export function readCounted(reader: Reader, boundary: Bounds): Counted | null {
+  const head = readHead(reader, boundary)
+  if (head === null) return null
+  const prefix = usageKey(booksStart(boundary)!, new Uint8Array(0))
+  const tenants: Counted['tenants'][number][] = []
+  const cursor = reader.cursor({ start: prefix })
+  try {
+    for (let found = cursor.seek(prefix); found && startsWith(cursor.key, prefix); found = cursor.next()) {
+      tenants.push({ tenant: Uint8Array.from(cursor.key.subarray(prefix.length)), ...decodeUsage(cursor.value) })
+    }
+  } finally {
+    cursor.close()
+  }
+  return { total: head.total, tenants, anew: true }
 }
 
 function isEmpty(reader: Reader): boolean {

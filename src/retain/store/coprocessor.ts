@@ -6,7 +6,7 @@ import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { Overlay } from '../../kv/range/overlay.ts'
-import { Books, needsRebuild, readUsage, type Usage } from './books.ts'
+import { Books, type Counted, needsRebuild, readUsage, type Usage } from './books.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -45,7 +45,7 @@ export type RetainAnswer =
   /** `next`: where to go on, maybe in the next range; null where nothing more can match. */
   { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
 
-export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Usage>
+export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
 
 /**
  * What a query may cost: a step to the next key is 1, a message in the answer 1 more, a seek is {@link SEEK_COST}. On
@@ -113,10 +113,10 @@ class Entry {
     this.#books = new Books(reader, context.boundary)
   }
 
-  run(commands: readonly RetainCommand[]): Mutation<RetainResponse, Usage> {
+  run(commands: readonly RetainCommand[]): Mutation<RetainResponse, Counted> {
     const responses = commands.map((command) => this.#apply(command))
-    const total = this.#books.finish(this.#writes)
-    return { writes: this.#writes, responses, effects: total === null ? [] : [total] }
+    const counted = this.#books.finish(this.#writes)
+    return { writes: this.#writes, responses, effects: counted === null ? [] : [counted] }
   }
 
   #apply(command: RetainCommand): RetainResponse {

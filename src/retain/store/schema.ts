@@ -67,6 +67,11 @@ export function tenantLength(key: Uint8Array): number {
   return end + 1
 }
 
+/** The reverse of {@link tenantStart}. */
+export function tenantOfStart(start: Uint8Array): TenantId {
+  return unescaped(Buffer.from(start.buffer, start.byteOffset, start.length - 1).toString()) as TenantId
+}
+
 function escaped(text: string): string {
   if (!text.includes('\x01') && !text.includes('\x02')) return text
   return text.replaceAll('\x02', '\x02\x03').replaceAll('\x01', '\x02\x02')

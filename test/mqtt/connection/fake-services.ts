@@ -326,4 +326,8 @@ export class FakeRetain implements Retain {
   stats() {
     return { topics: this.topics.size, bytes: 0 }
   }
+
+  tenants() {
+    return new Map()
+  }
 }

@@ -35,9 +35,10 @@ afterAll(async () => {
 
 type Exposed = Omit<Row, 'need'>
 
+const figures = async () => (await fetch(`${broker.api}/metrics`)).text()
+
 async function scrape(): Promise<Exposed[]> {
-  const text = await (await fetch(`${broker.api}/metrics`)).text()
-  return text.split('# HELP ').flatMap((part) => {
+  return (await figures()).split('# HELP ').flatMap((part) => {
     const [, name, help, type] = /^(flockmq_\w+) (.*?)\.?\n# TYPE \w+ (\w+)\n/.exec(part) ?? []
     if (name === undefined) return []
     const labels = new Set([...part.matchAll(/[{,](\w+)="/g)].map(([, label]) => label!))
@@ -60,6 +61,14 @@ test('the table of the README has every metric, with its type, its labels and it
   const source = files.map((file) => readFileSync(`src/${file}`, 'utf8')).join('')
   const told = new Set(exposed.map(({ name }) => name))
   expect([...rows.keys()].filter((name) => !told.has(name) && !source.includes(`'${name}'`))).toEqual([])
+})
+
+test('retained messages are counted by tenant', async () => {
+  const owner = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'shop/u' })
+  for (const topic of ['a', 'b']) await owner.publishAsync(topic, 'x', { qos: 1, retain: true })
+  await owner.endAsync()
+  expect(await figures()).toMatch(/^flockmq_tenant_retain_topics{tenant="shop"} 2$/m)
+  expect(await figures()).toMatch(/^flockmq_tenant_retain_bytes{tenant="shop"} [1-9]\d+$/m)
 })
 
 test('each metric answers a need, and each need has one', () => {
