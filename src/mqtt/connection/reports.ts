@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { type EventDetail, failureWord, type Identity } from '../../plugin/index.ts'
+import { type EventDetail, failureWord, type Identity, splitUserName } from '../../plugin/index.ts'
 import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
@@ -35,13 +35,15 @@ export class Reports {
   /** The CONNECT had not been accepted. */
   refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
     const { tenant, session, front } = this.#connection
-    if (!front.events.enabled('client.refused')) return
     const { reasonCode } = effect
+    const word = refusedWord(reasonCode)
+    if (word === 'bad-credentials' || word === 'not-authorized') front.traffic.authFailed(this.#claimedTenant())
+    if (!front.events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && reasonCode === REASON.UNSPECIFIED_ERROR
     front.events.report('client.refused', tenant, clientId, reasonCode, {
       ...(session.identity === null ? this.#place(version) : this.#describe(session.identity, version)),
-      reason: aborted ? 'auth-aborted' : refusedWord(reasonCode),
+      reason: aborted ? 'auth-aborted' : word,
       message: told(effect.reason, reasonCode),
     })
   }
@@ -103,6 +105,11 @@ export class Reports {
     if (qos === 0) return
     const type = session.state === 'closed' ? 'publish.acknowledgement-lost' : 'publish.acknowledged'
     events.report(type, tenant, clientId, 0, { topic, qos, bytes, receivers })
+  }
+
+  #claimedTenant(): string {
+    const { identity, connect } = this.#connection.session
+    return identity?.tenant ?? this.#info.certificateTenant ?? splitUserName(connect?.username ?? '').tenant
   }
 
   #describe(identity: Identity, protocol: ProtocolVersion) {

@@ -22,6 +22,8 @@ export class TenantTraffic implements MetricSource {
   /** The last one asked for: messages come in runs. */
   #lastTenant: string | null = null
   #last = this.nobody
+  /** In the name of tenants that are not counted by name. */
+  #otherAuthFailures = 0
 
   constructor(tenantsMax = 1_000) {
     this.#tenantsMax = tenantsMax
@@ -34,6 +36,13 @@ export class TenantTraffic implements MetricSource {
       this.#lastTenant = tenant
     }
     return this.#last
+  }
+
+  /** Strangers choose the name: it counts only where a client of that tenant was let in, and keeps no name in use. */
+  authFailed(claimed: string): void {
+    const traffic = claimed === OTHER_TENANTS ? undefined : this.#byTenant.get(claimed)
+    if (traffic === undefined) this.#otherAuthFailures++
+    else traffic.authFailures++
   }
 
   /** By name, {@link OTHER_TENANTS} among them. */
@@ -71,12 +80,14 @@ export class TenantTraffic implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    collectTenants(sink, [...this.#byTenant])
+    for (const portion of this.portions()) portion.collect(sink)
   }
 
   portions(): readonly MetricSource[] {
     const tenants = [...this.#byTenant]
-    const portions: MetricSource[] = []
+    const portions: MetricSource[] = [
+      { collect: (sink) => collectAuthFailures(sink, this.#otherAuthFailures, { tenant: OTHER_TENANTS }) },
+    ]
     for (let i = 0; i < tenants.length; i += PORTION) {
       portions.push({ collect: (sink) => collectTenants(sink, tenants.slice(i, i + PORTION)) })
     }
@@ -97,6 +108,7 @@ function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, T
   for (const [tenant, traffic] of tenants) {
     const labels = { tenant }
     collectConnections(sink, traffic, labels)
+    collectAuthFailures(sink, traffic.authFailures, labels)
     collectMessages(sink, traffic, labels)
     collectSubscriptions(sink, traffic, labels)
   }
@@ -124,6 +136,11 @@ function collectConnections(sink: MetricSink, traffic: Traffic, labels: MetricLa
   sink.gauge('flockmq_tenant_held_bytes', held, traffic.heldBytes, labels)
   const inFlight = 'Messages of QoS 1 and 2 sent to clients and not acknowledged yet.'
   sink.gauge('flockmq_tenant_in_flight_messages', inFlight, traffic.inFlight, labels)
+}
+
+function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricLabels): void {
+  const help = 'CONNECTs with wrong credentials or without the right to connect, by the tenant that they named.'
+  count(sink, 'flockmq_tenant_auth_failures_total', help, failures, labels)
 }
 
 function collectMessages(sink: MetricSink, traffic: Traffic, labels: MetricLabels): void {

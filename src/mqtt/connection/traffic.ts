@@ -14,6 +14,8 @@ export class Traffic {
   connections = 0
   connects = 0
   disconnects = 0
+  /** CONNECTs in its name that were refused for who they said they were. */
+  authFailures = 0
   bytesRead = 0
   bytesWritten = 0
   /** PUBLISH packets of clients. */

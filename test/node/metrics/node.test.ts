@@ -71,6 +71,17 @@ test('retained messages are counted by tenant', async () => {
   expect(await figures()).toMatch(/^flockmq_tenant_retain_bytes{tenant="shop"} [1-9]\d+$/m)
 })
 
+test('failed logins are counted by tenant, and strangers add no names', async () => {
+  const login = (username: string) => connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username, reconnectPeriod: 0 })
+  await (await login('acme/u')).endAsync()
+  for (const tenant of ['acme', 'made-up', '(other)']) await expect(login(`${tenant}/bad`)).rejects.toThrow()
+  expect((await figures()).match(/^flockmq_tenant_auth_failures_total.*/gm)).toEqual([
+    'flockmq_tenant_auth_failures_total{tenant="(other)"} 2',
+    'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
+  ])
+  expect(await figures()).not.toContain('made-up')
+})
+
 test('each metric answers a need, and each need has one', () => {
   expect([...new Set(TABLE.map(({ need }) => need))].sort()).toEqual([...NEEDS].sort())
 })
