@@ -5,7 +5,14 @@ import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { createDist, type DistService } from '../dist/index.ts'
-import { createInbox, type Inbox, type Incarnations, type LeasePorts } from '../inbox/index.ts'
+import {
+  createInbox,
+  type Inbox,
+  type Incarnations,
+  type LeasePorts,
+  type StoredTenants,
+  type TenantStored,
+} from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import type { MatchLeases } from '../kv/store/match-leases.ts'
@@ -22,7 +29,7 @@ import {
   TenantTraffic,
 } from '../mqtt/index.ts'
 import type { AuthGate, EventBus, Quotas, ReservedTopics, SettingsSource } from '../plugin/index.ts'
-import { createRetain, type Retain } from '../retain/index.ts'
+import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import { retainedPortions, storedPortions } from './metrics/stored.ts'
 import { NodeRoutes } from './node-routes.ts'
@@ -67,6 +74,7 @@ const SETTLE_MS = 3_000
 export interface Services extends MetricSource {
   /** What this node answers for: of the ranges that it leads. */
   stored(): Stored
+  storedByTenant(): { sessions: ReadonlyMap<string, TenantStored>; retained: ReadonlyMap<string, RetainStats> }
   parts: Pick<MqttParts, 'router' | 'table' | 'dist' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'>
   health(): Health
   stop(): Promise<void>
@@ -170,12 +178,18 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
       joined?.collect(sink)
     },
   }
-  const portions = () => [own, ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')), ...retainedPortions(retain.tenants(idsOf(ranges, 'retain'))), ...traffic.portions()]
+  const portions = () => [
+    own,
+    ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')),
+    ...retainedPortions(retain.tenants(idsOf(ranges, 'retain'))),
+    ...traffic.portions(),
+  ]
   return {
     parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
     health: () => healthOf(ranges, needsRoutes ? dist : null),
     portions,
     stored,
+    storedByTenant: () => storedByTenant(ranges, inbox.stored, retain),
     collect: (sink) => {
       for (const portion of portions()) portion.collect(sink)
     },
@@ -251,6 +265,11 @@ function healthOf(ranges: RangeHome, dist: DistService | null): Health {
   const ready = dist?.ready() ?? true
   if (!ready) reasons.push({ part: 'dist', message: 'Routes are being loaded' })
   return { ready: ready && reasons.length === 0, reasons }
+}
+
+function storedByTenant(ranges: RangeHome, stored: StoredTenants, retain: Retain) {
+  const sessions = stored.named(Number.POSITIVE_INFINITY, idsOf(ranges, 'inbox'))
+  return { sessions, retained: retain.tenants(idsOf(ranges, 'retain')) }
 }
 
 function idsOf(ranges: RangeHome, service: ServiceName): ReadonlySet<string> | undefined {

@@ -125,6 +125,12 @@ export class SettingsSource {
     }
   }
 
+  /** Tenants that the configuration or operators say something of. */
+  named(): Set<string> {
+    const configured = Object.keys(this.#configured).filter((tenant) => tenant !== DEFAULT_TENANT)
+    return new Set([...configured, ...this.#set.keys()])
+  }
+
   /** Tenants that are remembered. */
   get size(): number {
     return this.#byTenant.size

@@ -76,7 +76,7 @@ function addKick(program: Command, finish: Finish): void {
 
 function addTenants(program: Command, finish: Finish): void {
   withNode(program.command('tenants'))
-    .description('List the tenants that have clients connected, with how many.')
+    .description('List the tenants that have clients, stored sessions, retained messages or settings of their own.')
     .option('--after <tenant>', 'only names behind this one')
     .option('--limit <n>', 'at most so many, up to 1000', integerFrom(1), 100)
     .option('--json', 'print JSON')

@@ -5,7 +5,7 @@ import { formatSilent } from './session-tables.ts'
 import { type WatchFlags, watch } from './show.ts'
 import { formatLine, formatTable } from './table.ts'
 
-/** Prints tenants that have clients connected. */
+/** Prints the tenants that anything is known of. */
 export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
   const { after = '', limit } = flags
   const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
@@ -14,8 +14,11 @@ export async function tenants(flags: WatchFlags & { after?: string; limit: numbe
 }
 
 export function formatTenants({ tenants: found, next, silent }: TenantList): string {
-  const rows = found.map(({ tenant, connections }) => [tenant, String(connections)])
-  const table = formatTable([['TENANT', 'CONNECTIONS'], ...rows], new Set(['CONNECTIONS']))
+  const rows = found.map(({ tenant, connections, sessions, retained, configured }) => {
+    return [tenant, ...[connections, sessions, retained].map(String), configured ? 'own' : '-']
+  })
+  const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']
+  const table = formatTable([['TENANT', ...counts, 'SETTINGS'], ...rows], new Set(counts))
   const more = next === null ? '' : formatLine(`There are more: --after ${next}, or a larger --limit`)
-  return `${rows.length === 0 ? 'Nobody is connected.\n' : table}${more}${formatSilent(silent)}`
+  return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatSilent(silent)}`
 }

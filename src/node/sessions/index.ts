@@ -11,9 +11,10 @@ import { matches } from '../roles.ts'
 import type { Services } from '../services.ts'
 import { answerForSessions } from './answers.ts'
 import { Explain } from './explain.ts'
-import { clientRoutes } from './routes.ts'
+import { clientRoutes, tenantsRoute } from './routes.ts'
 import { Sessions } from './sessions.ts'
 import { SessionSubscriptions } from './subscriptions.ts'
+import { TenantLister } from './tenant-list.ts'
 import { TopClients } from './top.ts'
 import { Traces } from './traces.ts'
 import { watchRoutes } from './watch-routes.ts'
@@ -52,5 +53,6 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const all = new Everywhere(control, members, null)
   const traces = new Traces({ control, everywhere: all, sessions: open, events, clock, random: systemRandom })
   const top = new TopClients(control, everywhere, open)
-  return [...clientRoutes(sessions, subscriptions), ...watchRoutes({ explain, traces, top, clock })]
+  const tenants = new TenantLister({ control, everywhere: all, sessions, services, settings })
+  return [tenantsRoute(tenants), ...clientRoutes(sessions, subscriptions), ...watchRoutes({ explain, traces, top, clock })]
 }

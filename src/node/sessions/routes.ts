@@ -6,6 +6,7 @@ import type { Elsewhere, SubscribeWish } from '../../mqtt/index.ts'
 import { PAGE_MAX } from './answers.ts'
 import type { SessionQuery, Sessions } from './sessions.ts'
 import type { SessionSubscriptions } from './subscriptions.ts'
+import type { TenantLister } from './tenant-list.ts'
 
 const PAGE_DEFAULT = 100
 
@@ -53,11 +54,6 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
   const filters = `${one}/subscriptions`
   const tag = 'sessions'
   return [
-    {
-      ...{ method: 'GET', path: '/tenants', role: 'read', tag, query: PAGE },
-      summary: 'Pages through the tenants that have clients connected, with how many.',
-      answer: ({ query }) => sessions.tenants(pageOf(query)),
-    },
     {
       ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY },
       summary: 'Pages through the sessions of all nodes, connected and stored ones, in the order of their client ids.',
@@ -112,6 +108,14 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
       answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
     },
   ]
+}
+
+export function tenantsRoute(tenants: TenantLister): ApiRoute {
+  return {
+    ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE },
+    summary: 'Pages through the tenants that have clients, stored sessions, retained messages or settings of their own.',
+    answer: ({ query }) => tenants.list(pageOf(query)),
+  }
 }
 
 export function tenantOf({ tenant }: ApiRequest['params']): TenantId {

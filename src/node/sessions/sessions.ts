@@ -6,16 +6,7 @@ import type { Elsewhere, OpenPage } from '../../mqtt/index.ts'
 import type { Answers, AskOptions, Everywhere, SilentNode } from '../cluster/everywhere.ts'
 import type { Names } from '../ranges/names.ts'
 import type { SessionAnswers, SessionQuestion } from './answers.ts'
-import {
-  addOpen,
-  type Known,
-  mergePages,
-  mergeTenants,
-  type SessionInfo,
-  type SessionList,
-  sessionOf,
-  type TenantList,
-} from './views.ts'
+import { addOpen, type Known, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionsOptions {
   everywhere: Everywhere
@@ -84,12 +75,6 @@ export class Sessions {
     const { known, next } = mergePages({ open, stored }, limit)
     if (connected) await this.#addHeads(tenant, known)
     return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id))), next, silent }
-  }
-
-  async tenants(page: { after: string; limit: number }): Promise<TenantList> {
-    const { answers, silent } = await this.ask({ ask: 'tenants', ...page })
-    const pages = answers.map(({ answer }) => answer)
-    return { ...mergeTenants(pages, page.limit), silent }
   }
 
   /** Throws NOT_FOUND where nobody knows the client. */

@@ -1,7 +1,7 @@
 /** Sessions as operators see them, made of what nodes and ranges tell: pure. */
 import { compareTexts } from '../../base/text-order.ts'
 import type { InboxHead } from '../../inbox/index.ts'
-import type { OpenPage, OpenSession, TenantPage } from '../../mqtt/index.ts'
+import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
 import type { SilentNode } from '../cluster/everywhere.ts'
 
 export interface SessionInfo {
@@ -83,23 +83,42 @@ export function mergePages({ open, stored }: Pages, limit: number): { known: Kno
   return { known: whole.slice(0, limit), next: whole[limit - 1]!.client }
 }
 
+export interface TenantInfo {
+  tenant: string
+  connections: number
+  /** Stored ones, connected or not. */
+  sessions: number
+  /** Messages. */
+  retained: number
+  /** It has settings of its own, from a configuration or from operators. */
+  configured: boolean
+}
+
+/** What one node tells of tenants, by name. */
+export interface TenantParts {
+  tenants: (Pick<TenantInfo, 'tenant'> & Partial<TenantInfo>)[]
+  /** There are more behind this one; null: there are none. */
+  until: string | null
+}
+
 export interface TenantList {
-  /** With clients that are connected. */
-  tenants: TenantPage['tenants']
+  tenants: TenantInfo[]
   /** As of {@link SessionList}. */
   next: string | null
   silent: SilentNode[]
 }
 
 /** As {@link mergePages}: up to where every node has told. */
-export function mergeTenants(pages: readonly TenantPage[], limit: number): Omit<TenantList, 'silent'> {
-  const sums = new Map<string, number>()
-  for (const { tenant, connections } of pages.flatMap(({ tenants }) => tenants)) {
-    sums.set(tenant, (sums.get(tenant) ?? 0) + connections)
+export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
+  const sums = new Map<string, TenantInfo>()
+  for (const { tenant, ...part } of pages.flatMap(({ tenants }) => tenants)) {
+    const sum = sums.get(tenant) ?? { tenant, connections: 0, sessions: 0, retained: 0, configured: false }
+    for (const name of ['connections', 'sessions', 'retained'] as const) sum[name] += part[name] ?? 0
+    sum.configured ||= part.configured ?? false
+    sums.set(tenant, sum)
   }
   const until = earliest(pages.map((page) => page.until))
-  const tenants = [...sums]
-    .map(([tenant, connections]) => ({ tenant, connections }))
+  const tenants = [...sums.values()]
     .filter(({ tenant }) => until === null || compareTexts(tenant, until) <= 0)
     .sort((a, b) => compareTexts(a.tenant, b.tenant))
   if (tenants.length <= limit) return { tenants, next: until }

@@ -8,7 +8,7 @@ let node: TestBroker
 const clients: MqttClient[] = []
 
 beforeAll(async () => {
-  node = await startBroker({ set: [TEST_AUTH, 'node.name=n1', 'node.tags=big'] })
+  node = await startBroker({ set: [TEST_AUTH, 'node.name=n1', 'node.tags=big', 'tenants.booked.maximumQos=1'] })
 })
 
 afterAll(async () => {
@@ -143,8 +143,10 @@ test('top, tenants, members, services: who is busy, and who serves', async () =>
     /^n1 \([\w-]+\) is alive since .*\n.*, with tags big\n {2}serves +\d+ conn/,
   )
   expect(await flockmq('members', 'show', 'n9')).toMatch(/^1 flockmq: There is no node "n9"/)
-  expect(await flockmq('tenants')).toMatch(/^TENANT +CONNECTIONS\ndefault +\d+\n$/)
-  expect(await flockmq('tenants', '--after', 'default')).toBe('Nobody is connected.\n')
+  expect(await flockmq('tenants')).toMatch(
+    /^TENANT +CONNECTIONS +STORED SESSIONS +RETAINED +SETTINGS\nbooked +0 +0 +0 +own\ndefault +\d+ +1 +0 +-\n$/,
+  )
+  expect(await flockmq('tenants', '--after', 'default')).toBe('There are no tenants.\n')
   expect(await flockmq('services')).toMatch(/\ninbox +n1 +serves .* big\n/)
 })
 
@@ -177,4 +179,22 @@ test.each([
   expect(await add('a')).toMatch(/^gone is subscribed/)
   await flockmq('sessions', 'end', 'gone', ...tenant)
   await flockmq('settings', 'unset', setting, setting)
+})
+
+test('tenants: also those without a client, of whom something is stored or set', async () => {
+  await (await connect('gone', { ...stored, username: 'x-away/u' })).endAsync()
+  await flockmq('retained', 'set', 'a', '1', '--tenant', 'x-kept')
+  await flockmq('settings', 'set', 'x-set', 'maximumQos=1')
+  const none = { connections: 0, sessions: 0, retained: 0, configured: false }
+  await expect
+    .poll(() => json('tenants', '--after', 'x', '--limit', '2'))
+    .toEqual({
+      tenants: [
+        { ...none, tenant: 'x-away', sessions: 1 },
+        { ...none, tenant: 'x-kept', retained: 1 },
+      ],
+      ...{ next: 'x-kept', silent: [] },
+    })
+  const rest = await json('tenants', '--after', 'x-kept')
+  expect(rest).toEqual({ tenants: [{ ...none, tenant: 'x-set', configured: true }], next: null, silent: [] })
 })
