@@ -1,4 +1,5 @@
 /** What a real node tells of itself, against what the README promises. */
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -80,6 +81,16 @@ test('failed logins are counted by tenant, and strangers add no names', async ()
     'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
   ])
   expect(await figures()).not.toContain('made-up')
+})
+
+const hasPromtool = spawnSync('promtool', ['--version']).status === 0
+
+test.skipIf(!hasPromtool)("promtool finds no fault in a scrape (skipped without Debian's prometheus)", async () => {
+  const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], {
+    input: await figures(),
+    encoding: 'utf8',
+  })
+  expect({ status, said: stdout + stderr }).toEqual({ status: 0, said: '' })
 })
 
 test('each metric answers a need, and each need has one', () => {
