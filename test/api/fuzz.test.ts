@@ -23,8 +23,13 @@ const KNOWN = {
   filter: ['#', 'a/+', '$share/g/a'],
 }
 const seed = Number(process.env.SEED ?? 7)
-/** For one operation: those that take their time are asked less often. */
-const MS_MAX = 150
+/** Requests for each operation, however slow the machine is; fewer where each answer takes a second. */
+const RUNS = 25
+const RUNS_OF_TOP = 4
+/** A node that is alone and well has nothing to wait for: only these may answer 503, and only so. */
+const BUSY: Readonly<Record<string, object>> = {
+  'POST /api/v1/tenants/{tenant}/traces': { code: 'OVERLOADED', detail: expect.stringMatching(/16 traces are open/) },
+}
 /** What removes comes last, so that the others find something. */
 const ORDER = ['GET', 'PUT', 'POST', 'DELETE']
 
@@ -63,15 +68,17 @@ const rankOf = ({ method, path }: Operation) => ORDER.indexOf(method) + (path.en
 async function askAll(token: string, check: (answer: { status: number; text: string }, sent: Sent) => void) {
   for (const operation of operations) {
     const { method, streams } = operation
-    const untilMs = performance.now() + MS_MAX
     const property = fc.asyncProperty(requestsOf(operation, KNOWN), async (sent) => {
-      if (performance.now() > untilMs) return
       const answer = await ask(token, method, sent, streams)
+      const busy = answer.status === 503 ? BUSY[`${method} ${operation.path}`] : undefined
+      if (busy === undefined) expect(answer.status, answer.text).toBeLessThan(500)
+      else expect(JSON.parse(answer.text)).toMatchObject(busy)
       check(answer, sent)
       for (const secret of SECRETS) expect(answer.text).not.toContain(secret)
     })
     // A token of one tenant is refused whatever else it asks for.
-    const numRuns = token === ACME && !operation.path.includes('{tenant}') ? 2 : 20
+    const isRefused = token === ACME && !operation.path.includes('{tenant}')
+    const numRuns = isRefused ? 2 : operation.path.endsWith('/top') ? RUNS_OF_TOP : RUNS
     await fc.assert(property, { seed, numRuns })
   }
 }
@@ -83,7 +90,6 @@ test('a token of one tenant neither sees nor changes what another one has', asyn
   const before = await state()
   expect(before.map(({ text }) => text.includes(MARK))).toEqual([true, false, true, false])
   await askAll(ACME, ({ status, text }, { path }) => {
-    expect(status).toBeLessThan(500)
     if (path.startsWith('/api/v1/tenants/other/')) expect(status).toBe(403)
     // Its own subscription has that name too.
     if (!path.startsWith('/api/v1/tenants/acme/sessions')) expect(text).not.toContain(MARK)
@@ -92,10 +98,7 @@ test('a token of one tenant neither sees nor changes what another one has', asyn
 })
 
 test('no request makes a node fail, or tell a secret', async () => {
-  await askAll(OWNER, ({ status, text }) => {
-    if (status < 500) return
-    expect(JSON.parse(text)).toMatchObject({ status: 503, detail: expect.stringMatching(/\w+ \w+/) })
-  })
+  await askAll(OWNER, () => {})
   expect((await ask(OWNER, 'GET', { path: '/readyz', body: null })).status).toBe(200)
   const told = JSON.stringify(log.lines, (_key, value) => (value instanceof Error ? value.stack : value))
   for (const secret of SECRETS) expect(told).not.toContain(secret)
