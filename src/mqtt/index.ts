@@ -10,7 +10,7 @@ export {
 export type { MoveOrder, Mover } from './connection/mover.ts'
 export type { Elsewhere, OpenPage, OpenSession, OpenSessions, TenantPage } from './connection/open-sessions.ts'
 export { SessionRoutes } from './connection/session-routes.ts'
-export { StoredSubscriptions } from './connection/stored-subscriptions.ts'
+export { type StoredSession, StoredSubscriptions } from './connection/stored-subscriptions.ts'
 export type { Subscribed } from './connection/subscriptions.ts'
 export { TenantTraffic } from './connection/tenant-traffic.ts'
 export type { MqttOptions, MqttParts } from './contract.ts'

@@ -5,6 +5,8 @@ import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
 import type { SessionRoutes } from './session-routes.ts'
 import { claimPersistent, refusalOf } from './subscriptions.ts'
 
+export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
+
 /**
  * The subscriptions of sessions whose clients are away, as operators change them. Whoever attaches meanwhile wins: then
  * these calls fail with CONFLICT, and the client's connection is to be asked.
@@ -23,7 +25,7 @@ export class StoredSubscriptions {
   }
 
   /** Resolves with the reason code that SUBACK would have. The client's permissions are not known while it is away. */
-  async subscribe(head: InboxHead, wish: SubscribeWish): Promise<number> {
+  async subscribe(head: StoredSession, wish: SubscribeWish): Promise<number> {
     const { filter, options, refusal } = judgeWish(wish, true, this.#settings.of(head.tenant))
     if (refusal !== 0) return refusal
     if (!(await this.#takeRoom(head, filter))) return REASON.QUOTA_EXCEEDED
@@ -43,7 +45,7 @@ export class StoredSubscriptions {
   }
 
   /** Of the session in bytes, as it counts its filters itself, and of its tenant. */
-  async #takeRoom(head: InboxHead, filter: string): Promise<boolean> {
+  async #takeRoom(head: StoredSession, filter: string): Promise<boolean> {
     const filters = (await this.#inbox.subscriptions(head)).map((known) => known.filter)
     if (filters.includes(filter)) return true
     const bytes = filters.reduce((sum, known) => sum + Buffer.byteLength(known), Buffer.byteLength(filter))
@@ -52,7 +54,7 @@ export class StoredSubscriptions {
   }
 
   /** Resolves with false where there is no such subscription. */
-  async unsubscribe(head: InboxHead, filter: string): Promise<boolean> {
+  async unsubscribe(head: StoredSession, filter: string): Promise<boolean> {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
@@ -64,6 +66,6 @@ export class StoredSubscriptions {
   }
 }
 
-function ownerOf({ tenant, inbox, incarnation }: InboxHead): Owner {
+function ownerOf({ tenant, inbox, incarnation }: StoredSession): Owner {
   return { tenant, inbox, incarnation, connection: NO_CONNECTION }
 }

@@ -10,6 +10,7 @@ import type { HeardRange } from '../ranges/tidings.ts'
 import { matches } from '../roles.ts'
 import type { Services } from '../services.ts'
 import { answerForSessions } from './answers.ts'
+import { awaySubscriptions } from './away.ts'
 import { Explain } from './explain.ts'
 import { clientRoutes, tenantsRoute } from './routes.ts'
 import { Sessions } from './sessions.ts'
@@ -44,7 +45,8 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const everywhere = new Everywhere(control, members, 'mqtt')
   answerForSessions(control, open)
   const sessions = new Sessions({ everywhere, names, inbox, clock })
-  const stored = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
+  const here = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
+  const stored = awaySubscriptions(here, control, everywhere)
   const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
   const explain = new Explain({
     ...{ control, everywhere, names, inbox, dist: matches(roles) ? dist : null },
@@ -54,5 +56,9 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const traces = new Traces({ control, everywhere: all, sessions: open, events, clock, random: systemRandom })
   const top = new TopClients(control, everywhere, open)
   const tenants = new TenantLister({ control, everywhere: all, sessions, services, settings })
-  return [tenantsRoute(tenants), ...clientRoutes(sessions, subscriptions), ...watchRoutes({ explain, traces, top, clock })]
+  return [
+    tenantsRoute(tenants),
+    ...clientRoutes(sessions, subscriptions),
+    ...watchRoutes({ explain, traces, top, clock }),
+  ]
 }

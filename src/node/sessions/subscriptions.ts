@@ -3,9 +3,10 @@ import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Inbox, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
-import type { StoredSubscriptions, Subscribed, SubscribeWish } from '../../mqtt/index.ts'
+import type { Subscribed, SubscribeWish } from '../../mqtt/index.ts'
 import type { SilentNode } from '../cluster/everywhere.ts'
 import { pageOfFilters } from './answers.ts'
+import type { AwaySubscriptions } from './away.ts'
 import { keyOf, type Sessions, unknown } from './sessions.ts'
 
 export interface SubscriptionInfo {
@@ -26,7 +27,7 @@ export interface SubscriptionList {
 export interface SubscriptionsOptions {
   sessions: Sessions
   inbox: Inbox
-  stored: StoredSubscriptions
+  stored: AwaySubscriptions
   clock: Clock
 }
 
