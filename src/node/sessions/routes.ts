@@ -4,6 +4,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Elsewhere, SubscribeWish } from '../../mqtt/index.ts'
 import { PAGE_MAX } from './answers.ts'
+import { ENDED, EXPIRED, SESSION, SESSIONS, SUBSCRIPTION, SUBSCRIPTIONS, TENANTS, UNSUBSCRIBED } from './results.ts'
 import type { SessionQuery, Sessions } from './sessions.ts'
 import type { SessionSubscriptions } from './subscriptions.ts'
 import type { TenantLister } from './tenant-list.ts'
@@ -55,7 +56,7 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
   const tag = 'sessions'
   return [
     {
-      ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY },
+      ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY, result: SESSIONS },
       summary: 'Pages through the sessions of all nodes, connected and stored ones, in the order of their client ids.',
       answer: ({ params, query }) => {
         const { prefix = '', node = null } = query
@@ -65,7 +66,7 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
       },
     },
     {
-      ...{ method: 'POST', path: `${path}/expire`, role: 'operate', tag, body: EXPIRE },
+      ...{ method: 'POST', path: `${path}/expire`, role: 'operate', tag, body: EXPIRE, result: EXPIRED },
       summary:
         'Ends stored sessions whose clients have been away for long: some thousand a call, until `next` is null.',
       answer: ({ params, body }) => {
@@ -74,11 +75,11 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
       },
     },
     {
-      ...{ method: 'GET', path: one, role: 'read', tag, summary: 'Tells of one session.' },
+      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Tells of one session.' },
       answer: ({ params }) => sessions.one(tenantOf(params), params.client!),
     },
     {
-      ...{ method: 'DELETE', path: one, role: 'operate', tag, query: END_QUERY },
+      ...{ method: 'DELETE', path: one, role: 'operate', tag, query: END_QUERY, result: ENDED },
       summary: "Ends a client's connection; what is stored of its session stays, unless it is to be removed.",
       answer: ({ params, query }) => {
         const remove = query.remove === 'true'
@@ -86,23 +87,17 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
       },
     },
     {
-      ...{
-        method: 'GET',
-        path: filters,
-        role: 'read',
-        tag,
-        query: PAGE,
-        summary: 'Lists the subscriptions of a client.',
-      },
+      ...{ method: 'GET', path: filters, role: 'read', tag, query: PAGE, result: SUBSCRIPTIONS },
+      summary: 'Lists the subscriptions of a client.',
       answer: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
     },
     {
-      ...{ method: 'POST', path: filters, role: 'operate', tag, body: WISH },
+      ...{ method: 'POST', path: filters, role: 'operate', tag, body: WISH, result: SUBSCRIPTION },
       summary: 'Subscribes a client, connected or not, as if it had asked for it.',
       answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, wishOf(body)),
     },
     {
-      ...{ method: 'DELETE', path: filters, role: 'operate', tag },
+      ...{ method: 'DELETE', path: filters, role: 'operate', tag, result: UNSUBSCRIBED },
       ...{ query: { filter: { type: 'string' } }, needs: ['filter'] },
       summary: 'Takes a subscription of a client back.',
       answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
@@ -112,8 +107,9 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
 
 export function tenantsRoute(tenants: TenantLister): ApiRoute {
   return {
-    ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE },
-    summary: 'Pages through the tenants that have clients, stored sessions, retained messages or settings of their own.',
+    ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE, result: TENANTS },
+    summary:
+      'Pages through the tenants that have clients, stored sessions, retained messages or settings of their own.',
     answer: ({ query }) => tenants.list(pageOf(query)),
   }
 }

@@ -5,6 +5,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { PAGE_MAX } from './answers.ts'
 import type { Explain } from './explain.ts'
+import { EXPLANATION } from './results.ts'
 import { invalid, PAGE, pageOf, tenantOf } from './routes.ts'
 import type { TopClients } from './top.ts'
 import type { TraceWish } from './trace.ts'
@@ -39,7 +40,7 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
   const tag = 'traces'
   return [
     {
-      ...{ method: 'GET', path: '/tenants/:tenant/explain', role: 'read', tag: 'sessions' },
+      ...{ method: 'GET', path: '/tenants/:tenant/explain', role: 'read', tag: 'sessions', result: EXPLANATION },
       summary: 'Tells who gets the messages of a topic, by which subscription, and where they wait.',
       query: { topic: { type: 'string' } },
       needs: ['topic'],
