@@ -34,7 +34,7 @@ test('what changes the cluster, or what tenants may, needs the role admin', asyn
   const cluster = [
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
-    ...['put /traffic/{prefix}', 'delete /traffic/{prefix}'],
+    ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS].sort())
   const statusOf = async (token: string) => {

@@ -1,22 +1,22 @@
 import type { Command } from 'commander'
 import type { GateList } from '../ranges/gates.ts'
 import { askNode } from './ask.ts'
-import { examples, withConfig } from './command-parts.ts'
+import { examples, withNode } from './command-parts.ts'
 import { type ShowFlags, show } from './show.ts'
 import { formatTable } from './table.ts'
 
 /** The commands around an upgrade. */
 export function addGates(program: Command, finish: (exitCode: number) => void): void {
-  const command = withConfig(program.command('gates'))
+  const command = withNode(program.command('gates'))
     .description('List the features of the nodes, and which of them the cluster relies on; hold new ones back.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq gates', 'flockmq gates hold', 'flockmq gates release'))
     .action(async (flags) => finish(await list(flags)))
-  withConfig(command.command('hold'))
+  withNode(command.command('hold'))
     .description('Before an upgrade: rely on no new feature, so that all nodes may go back to the older version.')
     .addHelpText('after', examples('flockmq gates hold'))
     .action(async (_flags, own: Command) => finish(await hold(true, own.optsWithGlobals())))
-  withConfig(command.command('release'))
+  withNode(command.command('release'))
     .description('After an upgrade: rely on what all nodes can do. From then on older versions are refused.')
     .addHelpText('after', examples('flockmq gates release'))
     .action(async (_flags, own: Command) => finish(await hold(false, own.optsWithGlobals())))
