@@ -26,6 +26,8 @@ export interface KeeperOptions {
   log: Logger
   /** Lives, and nothing is exchanged with it. */
   isApart(host: HostId): boolean
+  /** The link that carries Raft to it is open. */
+  isLinked(host: HostId): boolean
   rules(): Rules
   meta(): MetaState
   zoneOf(host: HostRecord): string
@@ -153,7 +155,20 @@ export class Keeper {
   }
 
   #toGive(): RangeStats[] {
-    return this.#options.store.ranges().filter((range) => range.leads && heirOf(range) !== null)
+    return this.#led().filter((range) => heirOf(range) !== null)
+  }
+
+  /**
+   * A replica behind a broken link counts as not heard, seconds before Raft and gossip say so: a range that is handed to a
+   * node that has just died takes no writes for an election timeout.
+   */
+  #led(): RangeStats[] {
+    const { store, isLinked } = this.#options
+    const led = store.ranges().filter(({ leads }) => leads)
+    return led.map((range) => {
+      const lag = Object.entries(range.lag).map(([host, entries]) => [host, isLinked(host as HostId) ? entries : null])
+      return { ...range, lag: Object.fromEntries(lag) }
+    })
   }
 
   #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
@@ -210,9 +225,9 @@ export class Keeper {
   }
 
   #tell(): void {
-    const { store, tidings, storeTiding } = this.#options
+    const { tidings, storeTiding } = this.#options
     tidings.tellStore({ ...storeTiding(), draining: this.#draining })
-    const led = store.ranges().filter(({ leads }) => leads)
+    const led = this.#led()
     const ids = new Set(led.map(({ descriptor }) => descriptor.id))
     for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
     tidings.tell(led.map((range) => this.#tidingOf(range)))

@@ -116,6 +116,7 @@ export class RangeNode implements MetricSource {
     this.keeper = new Keeper({
       ...{ store: this.store, underlay, tidings: this.tidings, clock, log },
       isApart: (host) => peers.clocks.apart.has(host),
+      isLinked: (host) => peers.linkState(host, 'raft') === 'open',
       rules: () => this.rules(),
       meta: () => this.meta.state,
       zoneOf: (host) => identityOf(host).zone ?? '',
