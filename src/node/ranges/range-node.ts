@@ -170,8 +170,15 @@ export class RangeNode implements MetricSource {
       values: ANSWERS,
     }
     const transport = this.#calls.join(service, local, codec, () => this.tidings.landscape(service))
-    transport.reachesMajority = (range) => hasMajority(range, this.#near('alive'))
+    transport.reachesMajority = (range) => hasMajority(range, this.#reached())
     return this.store.client(coprocessor, transport, options)
+  }
+
+  /** A link that falls silent is found out within 3 s; gossip, which asks one node at a time, may take twice that. */
+  #reached(): ReadonlySet<string> {
+    const { peers } = this.#options.cluster
+    const isWhole = (id: string) => ['open', 'idle'].includes(peers.linkState(id as HostId, 'raft'))
+    return new Set([...this.#near('alive')].filter(isWhole))
   }
 
   /** This node, and those in one of these states that links open to. */
