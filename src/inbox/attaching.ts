@@ -1,5 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { AttachRequest } from './contract.ts'
 import type { InboxRanges } from './feed-host.ts'
 import type { FrontLeases } from './leases/front-leases.ts'
 import type { AttachCommand, AttachedAnswer, DetachCommand, Response } from './store/command.ts'
@@ -12,8 +13,12 @@ export interface AttachingOptions {
   leases: FrontLeases | null
 }
 
+type Connecting = Pick<AttachRequest, 'lost' | 'left' | 'waitedMs'>
+
 /** A CONNECT is answered within 5 s, where its range can be reached or not. */
 const ANSWER_MS = 4_000
+/** What its range has of that at least, however long it has waited for others. */
+const ANSWER_MS_MIN = 1_000
 /** Another node has the session: it closes its connection, or it is fenced when its lease has ended. */
 const FREE_MS = 15_000
 /** How often it is looked whether the session is free, where this node is not told. */
@@ -29,17 +34,12 @@ export class Attaching {
     this.#options = options
   }
 
-  /** @param left see {@link AttachRequest.left} */
-  async attach(
-    command: Omit<AttachCommand, 'nodeIncarnation'>,
-    lost: () => void,
-    left: AbortSignal | null,
-  ): Promise<AttachedAnswer> {
+  async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachedAnswer> {
     const { leases } = this.#options
-    if (leases === null) return await this.#whenFree({ ...command, nodeIncarnation: 1 }, left)
+    if (leases === null) return await this.#whenFree({ ...command, nodeIncarnation: 1 }, connecting)
     leases.owners.changing++
     try {
-      return await this.#attachHere(leases, command, lost, left)
+      return await this.#attachHere(leases, command, connecting)
     } finally {
       leases.owners.changing--
     }
@@ -64,13 +64,13 @@ export class Attaching {
   async #attachHere(
     leases: FrontLeases,
     command: Omit<AttachCommand, 'nodeIncarnation'>,
-    lost: () => void,
-    left: AbortSignal | null,
+    connecting: Connecting,
   ): Promise<AttachedAnswer> {
     const { key, connection } = command
+    const { lost = () => {} } = connecting
     await leases.ready(key, ANSWER_MS)
     const nodeIncarnation = leases.incarnation
-    const answer = await this.#whenFree({ ...command, nodeIncarnation }, left)
+    const answer = await this.#whenFree({ ...command, nodeIncarnation }, connecting)
     if (leases.incarnation === nodeIncarnation && leases.holds(key)) {
       leases.owners.add(connection, { key, nodeIncarnation, lost })
       return answer
@@ -94,7 +94,8 @@ export class Attaching {
     return 'done'
   }
 
-  async #whenFree(command: AttachCommand, left: AbortSignal | null): Promise<AttachedAnswer> {
+  async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachedAnswer> {
+    let deadlineMs = Math.max(ANSWER_MS_MIN, ANSWER_MS - waitedMs)
     for (const untilMs = this.#options.clock.monotonic() + FREE_MS; ; ) {
       // From before the answer on: between the two it may have become free.
       const free = this.#listen(nameOf(command.key))
@@ -102,13 +103,14 @@ export class Attaching {
       try {
         // The client is coming again: whoever waits here for nobody would have the session when it is free, and not that one.
         if (left?.aborted) throw new BrokerError('CANCELLED', 'Cannot attach a session: its client has left')
-        const response = await this.#propose(command)
+        const response = await this.#propose(command, deadlineMs)
         if (typeof response === 'object' && response.type === 'attached') return response
         if (response === 'fenced') {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node was held for gone; try again')
         }
         await this.#untilFree(command.key, free, untilMs)
+        deadlineMs = ANSWER_MS
       } finally {
         left?.removeEventListener('abort', free.come)
         free.end()
@@ -116,10 +118,10 @@ export class Attaching {
     }
   }
 
-  async #propose(command: AttachCommand): Promise<Response> {
+  async #propose(command: AttachCommand, deadlineMs: number): Promise<Response> {
     const { ranges, leases } = this.#options
     try {
-      return await ranges.mutate(command.key, command, { deadlineMs: ANSWER_MS })
+      return await ranges.mutate(command.key, command, { deadlineMs })
     } catch (error) {
       // It may have been done all the same.
       leases?.owners.owe(givenUp(command), command.nodeIncarnation)

@@ -158,7 +158,7 @@ export class InboxClient implements Inbox {
   }
 
   async attach(request: AttachRequest): Promise<Attached> {
-    const { tenant, inbox, client, connection, node, cleanStart, expirySeconds, limits, lost, left } = request
+    const { tenant, inbox, client, connection, node, cleanStart, expirySeconds, limits } = request
     if (inbox === '' || inbox.startsWith(GROUP_MARK)) {
       throw new BrokerError('INVALID_ARGUMENT', `Cannot attach session "${inbox}": this name is kept for shared groups`)
     }
@@ -166,8 +166,7 @@ export class InboxClient implements Inbox {
     const will = request.will === null ? null : copyWill(request.will)
     const response = await this.#attaching.attach(
       { type: 'attach', key, connection, node, cleanStart, expirySeconds, will, ...client, limits },
-      lost ?? (() => {}),
-      left ?? null,
+      request,
     )
     const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous } = response
     const owner: Owner = { tenant, inbox, incarnation, connection, attachment }

@@ -138,6 +138,8 @@ export interface AttachRequest extends InboxKey {
   lost?: () => void
   /** Aborted when the client leaves: then nobody waits for the session any more, and others get it. Fails with CANCELLED. */
   left?: AbortSignal
+  /** What the CONNECT has waited for other nodes already, in ms: its range has so much less time. Default 0. */
+  waitedMs?: number
 }
 
 export interface Will {

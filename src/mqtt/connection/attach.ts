@@ -78,10 +78,11 @@ export async function attach(
     if (refusal !== null) return refusal
     const older = front.registry.claim(connection.tenant, agreement.clientId, who)
     if (older !== null) await older
+    const askedMs = front.clock.monotonic()
     // A node that is alone has nobody to ask.
     if (front.clients !== undefined && !(await isLatest(front, front.clients, connection, who, agreement.clientId)))
       return TAKEN_OVER
-    return await attachSession(front, connection, agreement, connect)
+    return await attachSession(front, connection, { agreement, connect, askedMs })
   } catch (error) {
     // The client's own doing: no line in the log for each of its attempts.
     if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return NO_NAME
@@ -141,11 +142,11 @@ async function judge(
   return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client may not publish its will' }
 }
 
+/** `askedMs`: since when the CONNECT has waited for other nodes, monotonic. */
 async function attachSession(
   front: FrontEnd,
   connection: Connection,
-  agreement: Agreement,
-  connect: Connect,
+  { agreement, connect, askedMs }: { agreement: Agreement; connect: Connect; askedMs: number },
 ): Promise<AttachOutcome | AttachRefusal> {
   const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = connection.session
@@ -174,7 +175,8 @@ async function attachSession(
   persistentSessions.claim(1)
   const leaving = new AbortController()
   connection.onLeft = () => leaving.abort()
-  const attached: Attached = await front.inbox.attach({ ...request, left: leaving.signal })
+  const waitedMs = front.clock.monotonic() - askedMs
+  const attached: Attached = await front.inbox.attach({ ...request, left: leaving.signal, waitedMs })
   connection.onLeft = null
   if (attached.sessionPresent) persistentSessions.claim(-1)
   if (attached.ended !== null) {
