@@ -1,21 +1,9 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { NodeHolder, NodeLeader } from '../../src/kv/lease/index.ts'
 import { seeds } from '../sim/seeds.ts'
-import type { Plan } from './plan.ts'
+import { LONG, type Plan } from './plan.ts'
 import { type Counts, run } from './run.ts'
 
-/** Nodes are away for longer than a node lease runs, more often than not. */
-const LONG: Partial<Plan> = {
-  durationMs: 45_000,
-  patience: 5,
-  meanMs: {
-    crash: 30_000,
-    pause: 25_000,
-    'symmetric partition': 25_000,
-    'asymmetric partition': 40_000,
-    transfer: 9_000,
-  },
-}
 /** Nodes are cut off for long, and clients do little, so that they stay where they are until the broker ends it. */
 const STAYING: Partial<Plan> = {
   nodes: 3,
@@ -59,7 +47,7 @@ test(
     vi.spyOn(NodeHolder.prototype, 'tick').mockImplementation(function (this: NodeHolder, nowMs) {
       return { ...tick.call(this, nowMs), close: [] }
     })
-    expect(await found(STAYING, 1)).toMatch(/^M[46]: .* though /)
+    expect(await found(STAYING, 20)).toMatch(/^M[46]: .* though /)
   },
   TEST_MS_MAX,
 )

@@ -38,6 +38,19 @@ export interface Plan {
   splits: readonly string[]
 }
 
+/** Nodes are away for longer than a node lease runs, more often than not. */
+export const LONG: Partial<Plan> = {
+  durationMs: 45_000,
+  patience: 5,
+  meanMs: {
+    crash: 30_000,
+    pause: 25_000,
+    'symmetric partition': 25_000,
+    'asymmetric partition': 40_000,
+    transfer: 9_000,
+  },
+}
+
 /** Mean times where a fault is in the plan at all, in ms of simulated time. */
 const MEANS: Record<Fault, number> = {
   crash: 5_000,

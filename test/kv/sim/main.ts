@@ -1,6 +1,7 @@
 /** The command line of the simulations, of stores alone and of the whole broker: many seeds in some processes, what failed, and how much was done. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { Argument, Command, InvalidArgumentError } from 'commander'
+import { LONG } from '../../world/plan.ts'
 import type { Outcome, Task } from './worker.ts'
 
 interface Given {
@@ -8,6 +9,7 @@ interface Given {
   from: number
   seed?: number
   nodes?: number
+  long?: true
   workers: number
 }
 
@@ -30,12 +32,14 @@ const command = new Command('sim')
   .option('--from <seed>', 'the first one', integer, 1)
   .option('--seed <seed>', 'this one alone', integer)
   .option('--nodes <count>', 'stores or nodes in each run; default by the seed', integer)
+  .option('--long', 'of the broker: nodes are away for longer than a node lease')
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
-const { seeds, from, seed, nodes, workers } = command.opts<Given>()
+const { seeds, from, seed, nodes, long, workers } = command.opts<Given>()
 const world = command.processedArgs[0] as Task['world']
+if (long && world !== 'broker') command.error('error: --long is for the world "broker"')
 
-const options = nodes === undefined ? {} : { stores: nodes, nodes }
+const options = { ...(long && LONG), ...(nodes !== undefined && { stores: nodes, nodes }) }
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]
 const total = todo.length
 const sums = new Map<string, number>()
@@ -50,7 +54,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
   for (const [name, count] of Object.entries(counts ?? {})) sums.set(name, (sums.get(name) ?? 0) + count)
   if (counts !== null) return
   failed.push(at)
-  const more = nodes === undefined ? '' : ` --nodes ${nodes}`
+  const more = (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }
 
