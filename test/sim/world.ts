@@ -141,6 +141,8 @@ export class SimulatedProcess {
   writeMsMax = 5
   /** How far its wall clock is off, in ms. */
   skewMs = 0
+  /** When it stood still last, in ms since the start of the world. */
+  readonly stood = { fromMs: Number.NEGATIVE_INFINITY, untilMs: Number.NEGATIVE_INFINITY }
   readonly #world: World
   readonly #disks = new Map<string, SimulatedEngine>()
   #life = 0
@@ -195,6 +197,7 @@ export class SimulatedProcess {
   pause(): void {
     if (!this.#alive || this.#held !== null) return
     this.#held = []
+    this.stood.fromMs = this.#world.elapsedMs
     for (const disk of this.#disks.values()) disk.hang()
   }
 
@@ -202,6 +205,7 @@ export class SimulatedProcess {
     const held = this.#held
     this.#held = null
     if (held === null) return
+    this.stood.untilMs = this.#world.elapsedMs
     for (const disk of this.#disks.values()) disk.resume()
     for (const callback of held) this.#world.defer(callback)
   }

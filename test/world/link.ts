@@ -7,6 +7,14 @@ import type { Machine } from './node.ts'
 
 const SUCCESS_MAX = 0x7f
 
+/** What the broker answers to a client's packet; to a PUBLISH, by its QoS. */
+const ANSWERS: Partial<Record<Packet['cmd'], Packet['cmd']>> = {
+  pubrec: 'pubrel',
+  pubrel: 'pubcomp',
+  subscribe: 'suback',
+  unsubscribe: 'unsuback',
+}
+
 /** One network connection of a client: its packets, by an independent codec, and what each may say. */
 export class Link {
   readonly number: number
@@ -31,6 +39,8 @@ export class Link {
   #parsed: Packet[] = []
   /** PUBACKs and PUBRECs that the broker owes, in the order of the publishes. */
   readonly #owed: { cmd: 'puback' | 'pubrec'; id: number }[] = []
+  /** When the client asked for an answer, by its kind and packet id. */
+  readonly #askedMs = new Map<string, number>()
   /** Packet ids of the broker's that are in use on this connection. */
   readonly #inFlight = new Set<number>()
 
@@ -110,8 +120,12 @@ export class Link {
   }
 
   #noteSent(packet: Packet): void {
-    if (packet.cmd !== 'publish' || packet.qos === 0) return
-    this.#owed.push({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', id: packet.messageId! })
+    let answer = ANSWERS[packet.cmd]
+    if (packet.cmd === 'publish' && packet.qos > 0) {
+      answer = packet.qos === 1 ? 'puback' : 'pubrec'
+      this.#owed.push({ cmd: answer, id: packet.messageId! })
+    }
+    if (answer !== undefined) this.#askedMs.set(`${answer} ${packet.messageId}`, this.device.ledger.nowMs)
   }
 
   #leaving(bytes: Buffer): () => void {
@@ -141,15 +155,26 @@ export class Link {
         return this.#publishLeft(packet)
       case 'puback':
       case 'pubrec':
-        device.acts(this, packet)
+        this.#answers(packet)
         return this.#answerLeft(packet.cmd, packet.messageId!, packet.reasonCode ?? 0)
       case 'pubrel':
       case 'pubcomp':
       case 'suback':
       case 'unsuback':
-        return device.acts(this, packet)
+        return this.#answers(packet)
       default:
     }
+  }
+
+  /**
+   * What a node was asked before it stood still, it may answer in the moment that it goes on: it could as well have stopped
+   * just before the write, and no client can tell that from a slow network.
+   */
+  #answers(packet: Packet): void {
+    const { fromMs, untilMs } = this.machine.process.stood
+    const askedMs = this.#askedMs.get(`${packet.cmd} ${packet.messageId}`) ?? Number.POSITIVE_INFINITY
+    const wasUnderWay = askedMs < fromMs && untilMs === this.device.ledger.nowMs
+    if (!wasUnderWay) this.device.acts(this, packet)
   }
 
   #publishLeft({ qos, messageId, topic, payload, retain, dup }: IPublishPacket): void {
