@@ -157,6 +157,15 @@ export class Wires {
     }
   }
 
+  /** Ends the connections of a process whose machine lives on, and tells the other ends. */
+  reset(address: string): void {
+    for (const [wire, { from, to }] of this.#wires) {
+      if (from !== address && to !== address) continue
+      this.#wires.delete(wire)
+      wire.cut(false)
+    }
+  }
+
   /** From now on the two groups do not reach each other. */
   partition(left: readonly string[], right: readonly string[]): void {
     for (const a of left) for (const b of right) for (const way of [`${a}>${b}`, `${b}>${a}`]) this.#blocked.add(way)

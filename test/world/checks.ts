@@ -56,17 +56,30 @@ export class Checks {
     for (const publish of this.#ledger.publishes) {
       if (publish.tenant !== device.tenant || publish.qos === 0 || publish.will) continue
       if (publish.outcome !== 'accepted' || !matches(subscription.filter, publish.topic)) continue
-      if (!this.#mustReach(publish, subscription, device)) continue
+      if (publish.sentMs <= subscription.sinceMs) continue
       if (device.session.seen.has(publish.number)) continue
+      if (!device.persistent && this.#mayMiss(publish, device)) continue
       return `M1: message ${publish.number} of ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, is not at ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
     }
     return null
   }
 
-  #mustReach({ sentMs, answeredMs }: Publish, { sinceMs }: Pick<Subscription, 'sinceMs'>, device: Device): boolean {
-    if (sentMs <= sinceMs) return false
-    // A live subscriber is promised what its node can be told: not across a node that died, or was given up.
-    return device.persistent || !this.#faults.broken(sentMs - SPREAD_MS, answeredMs + SPREAD_MS)
+  /**
+   * A live subscriber is promised all that is published at its own node. What is published at another one is accepted in
+   * that node's memory: it is lost where that dies before it has reached the subscriber's, and it is not sent where that
+   * holds the subscriber's for gone.
+   */
+  #mayMiss({ nodes, sentMs, answeredMs }: Publish, { current }: Device): boolean {
+    const { machines, partings } = this.#it
+    const to = current!.machine
+    const others = machines.filter((from) => from !== to && nodes.has(from.name))
+    return others.some((from) => {
+      const arrivedMs = this.#faults.reachedMs(from, to, answeredMs) + SPREAD_MS
+      if (partings.diedBetween(from, sentMs, arrivedMs)) return true
+      return (
+        partings.gaveUp(from, to, { fromMs: sentMs, untilMs: answeredMs }) && this.#faults.broken(sentMs, answeredMs)
+      )
+    })
   }
 
   /** M7: each message is at one member. */
@@ -81,7 +94,7 @@ export class Checks {
     for (const publish of this.#ledger.publishes) {
       if (publish.tenant !== tenant || publish.qos === 0 || publish.outcome !== 'accepted') continue
       if (this.#mayEndWithMember(publish)) continue
-      if (!matches('s/+', publish.topic) || !this.#mustReach(publish, { sinceMs }, stable[0]!)) continue
+      if (!matches('s/+', publish.topic) || publish.sentMs <= sinceMs) continue
       const has = this.#devices.some(
         ({ id, tenant: of, sessions }) =>
           of === tenant && id.startsWith('g') && sessions.some(({ seen }) => seen.has(publish.number)),

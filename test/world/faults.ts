@@ -1,6 +1,7 @@
 import type { Random } from '../../src/base/clock.ts'
 import { meet } from '../../src/kv/range/merge.ts'
 import type { RangeStats } from '../../src/kv/store/figures.ts'
+import { LINK_MS } from './ledger.ts'
 import type { Machine } from './node.ts'
 import { type Fault, oneOf, type Plan } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
@@ -19,11 +20,15 @@ const USUAL: ReadonlySet<Fault> = new Set(['transfer', 'split', 'merge', 'move']
 
 const ignore = (): void => {}
 
+type Way = [from: Machine, to: Machine]
+
 /** A time in which something was wrong. */
 interface Trouble {
   fault: Fault
   fromMs: number
   untilMs: number
+  /** On which nothing got through meanwhile. */
+  ways: readonly Way[]
 }
 
 /** Does to the nodes what the plan says, until it is told to stop; then undoes what can be undone. */
@@ -33,6 +38,8 @@ export class Faults {
   readonly #it: BrokerWorld
   readonly #random: Random
   #calm = false
+  /** Of the fault that strikes now. */
+  #ways: readonly Way[] = []
 
   constructor(plan: Plan, it: BrokerWorld) {
     this.#plan = plan
@@ -68,6 +75,16 @@ export class Faults {
     return this.troubles.some((trouble) => !USUAL.has(trouble.fault) && isBetween(trouble, fromMs, untilMs))
   }
 
+  /** When the way between two nodes was free, from `ms` on, for long enough that what waited for it has set out. */
+  reachedMs(from: Machine, to: Machine, ms: number): number {
+    let freeMs = ms
+    for (const { fromMs, untilMs, ways } of this.troubles) {
+      const holdsUp = ways.some((way) => way.includes(from) && way.includes(to))
+      if (holdsUp && fromMs <= freeMs + LINK_MS) freeMs = Math.max(freeMs, untilMs + LINK_MS)
+    }
+    return freeMs
+  }
+
   /** Whether a node died after that. */
   diedSince(ms: number): boolean {
     return this.troubles.some(({ fault, fromMs }) => DEADLY.includes(fault) && fromMs >= ms)
@@ -86,11 +103,12 @@ export class Faults {
   #every(fault: Fault, meanMs: number): void {
     this.#it.world.clock.after(this.#random.float() * meanMs * 2, () => {
       if (this.#calm) return
+      this.#ways = []
       const forMs = this.#strike(fault)
       if (forMs !== null) {
         const fromMs = this.#it.world.elapsedMs
         this.#it.count(fault)
-        this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs })
+        this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs, ways: this.#ways })
         this.#it.note(fault)
       }
       this.#every(fault, meanMs)
@@ -115,6 +133,7 @@ export class Faults {
         return this.#cut(this.#halves().filter(([a, b]) => a.index < b.index === this.#random.below(3) > 0))
       case 'pause':
         machine.process.pause()
+        this.#ways = this.#waysTo(machine)
         return this.#for(2_500, () => machine.process.resume())
       case 'slow disk':
         machine.process.writeMsMax = 30 + this.#random.below(500)
@@ -155,25 +174,31 @@ export class Faults {
   #dies(machine: Machine, powerLoss: boolean): number | null {
     if (machine.node === null) return null
     this.#it.crash(machine, { powerLoss })
+    this.#ways = [...this.#ways, ...this.#waysTo(machine)]
     return this.#for(1_500, () => this.#it.start(machine))
   }
 
+  #waysTo(machine: Machine): Way[] {
+    return this.#it.machines.map((other) => [other, machine])
+  }
+
   /** All ways between two parts of the nodes, in both directions. */
-  #halves(): [Machine, Machine][] {
+  #halves(): Way[] {
     const { machines } = this.#it
     const left = machines.filter(() => this.#random.below(2) === 0)
     const right = machines.filter((each) => !left.includes(each))
     return left.flatMap((a) =>
-      right.flatMap((b): [Machine, Machine][] => [
+      right.flatMap((b): Way[] => [
         [a, b],
         [b, a],
       ]),
     )
   }
 
-  #cut(ways: readonly [Machine, Machine][]): number | null {
+  #cut(ways: readonly Way[]): number | null {
     if (ways.length === 0) return null
     for (const [a, b] of ways) this.#it.cut(a, b)
+    this.#ways = ways
     // Some are so long that the others are given up for dead.
     const meanMs = this.#random.below(4) === 0 ? 8_000 : 2_000
     return this.#for(meanMs, () => {
@@ -201,6 +226,7 @@ export class Faults {
     }
     this.#it.crash(victim)
     victim.wipe()
+    this.#ways = this.#waysTo(victim)
     return this.#for(2_000, () => this.#it.start(victim))
   }
 

@@ -56,6 +56,7 @@ export class SimGossip implements UnderlayPort {
   #telling = false
   #wakeAtMs = Number.POSITIVE_INFINITY
   #cancelWake: () => void = () => {}
+  #departed: () => void = () => {}
 
   constructor(options: GossipOptions) {
     const { world, machine, hostId, address, metadata, seeds, kept } = options
@@ -125,6 +126,14 @@ export class SimGossip implements UnderlayPort {
     this.#step({ type: 'founded' })
   }
 
+  /** Resolves when the others were told that this host pauses. */
+  pause(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#departed = resolve
+      this.#step({ type: 'leave', forever: false })
+    })
+  }
+
   #step(input: Input): void {
     this.#core.step(input, this.#clock.monotonic())
     this.#perform()
@@ -168,6 +177,7 @@ export class SimGossip implements UnderlayPort {
     try {
       for (let event = this.#events.shift(); event !== undefined; event = this.#events.shift()) {
         if (event.type === 'payload') this.#receiver?.(event.from, event.payload)
+        else if (event.type === 'departed') this.#departed()
         else this.#tell(event)
       }
     } finally {

@@ -34,7 +34,7 @@ export interface Publish {
 }
 
 /** Two nodes that reach each other again are joined after that at the latest, where their network is no worse. */
-const LINK_MS = 5_000
+export const LINK_MS = 5_000
 
 /** Everything that was published in a run. Payloads are numbers in it, so that whoever receives one knows all of it. */
 export class Ledger {

@@ -24,6 +24,10 @@ const SERVICES = ['mqtt', 'dist', 'inbox', 'retain'] as const
 const RPC_PORT = 7947
 /** As `store.hangMs` is by default. */
 const HANG_MS = 5_000
+/** Of a stop, as in `assemble`: for others to take over what it leads; for what is under way on its links. */
+const LEADERS_MS_MAX = 3_000
+const LINKS_MS_MAX = 1_000
+const LINKS_LOOK_MS = 10
 
 /** One machine: what is left of it when its process ends. */
 export class Machine {
@@ -85,7 +89,9 @@ export class Node {
   /** Nobody is limited until a test starts them. */
   readonly quotas: Quotas
   readonly mqtt: MqttServer
+  readonly #overlay: Overlay
   readonly #endListening: () => void
+  readonly #endJoining: () => void
 
   constructor(it: BrokerWorld, machine: Machine, seeds: readonly Address[]) {
     const { world, wires } = it
@@ -116,8 +122,9 @@ export class Node {
       ...{ pendingMax: 100_000, streamsMax: 64, strangersMax: 256, sessionsMax: 1_024 },
     })
     this.#endListening = wires.listen(machine.rpcAddress, (wire) => guarded(this.peers.accept(wire), process))
-    joinPeers(this.gossip, this.peers)
+    this.#endJoining = joinPeers(this.gossip, this.peers)
     const overlay = new Overlay({ underlay: this.gossip, clock, random })
+    this.#overlay = overlay
     this.ranges = new RangeNode({
       cluster: { underlay: this.gossip, overlay, peers: this.peers, incarnation },
       ...{ clusterName: 'sim', replication: { dist: 3, inbox: 3, retain: 3 }, engine, lossy: false },
@@ -141,6 +148,7 @@ export class Node {
         hasClients: true,
       },
     })
+    watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.partings.sees(machine, alive))
     this.ranges.start()
     const auth = new AuthGate(new NoAuth(), { clock, logger: log, events, trusted: true })
     this.mqtt = new MqttServer(
@@ -155,6 +163,23 @@ export class Node {
 
   get ready(): boolean {
     return this.gossip.cluster !== null && this.services.health().ready
+  }
+
+  /** What SIGTERM begins, in the order of `assemble`. */
+  async stop(): Promise<void> {
+    const clock = this.machine.process.clock()
+    await this.ranges.drain(LEADERS_MS_MAX)
+    await this.mqtt.stop()
+    await this.services.stop()
+    const endMs = clock.monotonic() + LINKS_MS_MAX
+    while (!this.peers.drain() && clock.monotonic() < endMs) {
+      await new Promise<void>((resolve) => void clock.after(LINKS_LOOK_MS, resolve))
+    }
+    this.#endJoining()
+    this.peers.close()
+    this.#endListening()
+    this.#overlay.stop()
+    await this.gossip.pause()
   }
 
   /** The process is gone: nothing of it runs again. */

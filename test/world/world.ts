@@ -5,6 +5,7 @@ import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
 import { Line, type LineEvents } from './line.ts'
 import { Machine, Node } from './node.ts'
+import { Partings } from './partings.ts'
 
 export interface BrokerWorldOptions {
   seed: number
@@ -26,6 +27,8 @@ export class BrokerWorld {
   metMs: () => number = () => Number.POSITIVE_INFINITY
   /** Until when they were not. */
   apartUntilMs: () => number = () => Number.NEGATIVE_INFINITY
+  /** Which nodes died, and which held others for gone. */
+  readonly partings: Partings
   /** What happened, by name. */
   readonly counts: Record<string, number> = {}
   /** Of everything that crosses the world: the same seed gives the same one. */
@@ -36,6 +39,7 @@ export class BrokerWorld {
   constructor({ seed, nodes }: BrokerWorldOptions) {
     this.world = new World({ seed })
     this.wires = new Wires(this.world)
+    this.partings = new Partings(this.world)
     this.machines = Array.from({ length: nodes }, (_, index) => new Machine(this, index))
   }
 
@@ -55,12 +59,25 @@ export class BrokerWorld {
     machine.node = new Node(this, machine, founds ? [] : seeds)
   }
 
-  /** The process ends as by SIGKILL; `powerLoss`: and what was not synced is lost. */
+  /** The process ends as by SIGTERM; the world runs until it has. */
+  async stop(machine: Machine): Promise<void> {
+    await this.world.resolve(machine.node!.stop())
+    this.kill(machine)
+  }
+
+  /** The process ends as by SIGKILL: its machine resets all of its connections. */
+  kill(machine: Machine): void {
+    this.wires.reset(machine.rpcAddress)
+    this.crash(machine)
+  }
+
+  /** The process ends, and of some of its connections nobody hears that; `powerLoss`: and what was not synced is lost. */
   crash(machine: Machine, { powerLoss = false } = {}): void {
     const { node } = machine
     if (node === null) return
     machine.node = null
     node.end()
+    this.partings.died(machine)
     machine.process.crash(powerLoss ? { survivors: 0 } : undefined)
     for (const line of this.#lines) if (line.machine === machine) line.broke()
   }
@@ -76,6 +93,14 @@ export class BrokerWorld {
     this.#cuts.delete(`${from.ip}>${to.ip}`)
     this.world.network.join(from.gossipAddress, to.gossipAddress)
     this.wires.restore(from.rpcAddress, to.rpcAddress)
+  }
+
+  /** Nothing gets to it, or from it. */
+  isolate(machine: Machine): void {
+    for (const other of this.machines.filter((each) => each !== machine)) {
+      this.cut(machine, other)
+      this.cut(other, machine)
+    }
   }
 
   heal(): void {

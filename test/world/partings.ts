@@ -1,0 +1,49 @@
+import type { World } from '../sim/world.ts'
+import type { Machine } from './node.ts'
+
+interface Span {
+  fromMs: number
+  untilMs: number
+}
+
+/** When nodes died, and when they held others for gone. */
+export class Partings {
+  readonly #world: World
+  readonly #deaths: { machine: Machine; atMs: number }[] = []
+  readonly #absences: (Span & { by: Machine; host: string })[] = []
+  /** The hosts that each node holds for alive, in this life. */
+  readonly #alive = new Map<Machine, readonly string[]>()
+
+  constructor(world: World) {
+    this.#world = world
+  }
+
+  died(machine: Machine): void {
+    const atMs = this.#world.elapsedMs
+    this.#deaths.push({ machine, atMs })
+    this.#alive.delete(machine)
+    for (const absence of this.#absences) if (absence.by === machine) absence.untilMs = Math.min(absence.untilMs, atMs)
+  }
+
+  sees(by: Machine, alive: readonly string[]): void {
+    const nowMs = this.#world.elapsedMs
+    for (const absence of this.#absences) {
+      if (absence.by === by && alive.includes(absence.host)) absence.untilMs = Math.min(absence.untilMs, nowMs)
+    }
+    for (const host of this.#alive.get(by) ?? []) {
+      if (!alive.includes(host)) this.#absences.push({ by, host, fromMs: nowMs, untilMs: Number.POSITIVE_INFINITY })
+    }
+    this.#alive.set(by, alive)
+  }
+
+  diedBetween(machine: Machine, fromMs: number, untilMs: number): boolean {
+    return this.#deaths.some((death) => death.machine === machine && death.atMs >= fromMs && death.atMs <= untilMs)
+  }
+
+  /** Whether the one held the other for gone at any time of the span. */
+  gaveUp(one: Machine, { hostId }: Machine, span: Span): boolean {
+    return this.#absences.some(({ by, host, fromMs, untilMs }) => {
+      return by === one && host === hostId && fromMs <= span.untilMs && untilMs >= span.fromMs
+    })
+  }
+}
