@@ -8,6 +8,7 @@ import { Clients } from '../../src/mqtt/registry/clients.ts'
 import { Outbound } from '../../src/mqtt/session/outbound.ts'
 import { PacketIds } from '../../src/mqtt/session/packet-ids.ts'
 import { RetainClient } from '../../src/retain/client.ts'
+import { MATCH_BUGS } from '../kv/store/match-bugs.ts'
 import type { RunOptions } from './run.ts'
 
 /** A mistake in the broker that ships. `plant` makes it; what that returns takes it back. */
@@ -83,7 +84,7 @@ export const BUGS: Record<string, Bug> = {
   'PUBREL leaves before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 27,
+    seed: 12,
   },
   'what is tried again has no number': {
     plant: () => {
@@ -187,6 +188,25 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M1|M6|M7/,
     seed: 3,
   },
+  'a SUBACK leaves before the lease barrier': {
+    plant: MATCH_BUGS['answers wait for nobody']!,
+    breaks: /M1/,
+    seed: 6,
+    // While all subscribe, cuts that are shorter than a match lease.
+    where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
+  },
+  'a message is stored after those that follow it': {
+    plant: () => {
+      let inserts = 0
+      const late: (() => void)[] = []
+      return onCommand('insert', (command, done, send) => {
+        if (++inserts % 5 > 0) return send(command, done)
+        if (late.push(() => send(command, done)) > 8) late.shift()!()
+      })
+    },
+    breaks: /M3/,
+    seed: 1,
+  },
   'what a member has confirmed goes back to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
@@ -211,6 +231,17 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M1|M8/,
+    seed: 1,
+  },
+  'what is retained is found by another tenant': {
+    plant: () => {
+      const { match } = RetainClient.prototype
+      type Asked = Parameters<typeof match>
+      return replace(RetainClient.prototype, 'match', function (this: RetainClient, ...[, filter, request]: Asked) {
+        return match.call(this, 'a' as never, filter, request)
+      })
+    },
+    breaks: /M8/,
     seed: 1,
   },
 }
