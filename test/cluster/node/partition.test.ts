@@ -128,7 +128,9 @@ test.skipIf(reason !== null)(
     expect((await ask(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
     const topics = () => session.heard.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
     await untilReal(() => topics().includes('kept/third'))
-    expect(topics()).toEqual(expect.arrayContaining(['kept/first', 'kept/third']))
+    // What was tried again may come twice; what the minority refused never comes.
+    expect([...new Set(topics())]).toEqual(['kept/first', 'kept/third'])
+    // A busy machine keeps no bounds: test/world/bounds.test.ts demands them in simulated time.
     const rows = { goesOnMs, publishMs, subscribeMs, connectMs, wholeMs }
     const told = Object.entries(rows).map(([name, ms]) => `${name} ${Math.round(ms)}`)
     process.stdout.write(`${told.join(', ')}\n`)

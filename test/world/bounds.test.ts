@@ -1,0 +1,109 @@
+import { describe, expect, test } from 'vitest'
+import { seeds } from '../sim/seeds.ts'
+import { type Answer, Caller, connected, KEPT } from './caller.ts'
+import type { Machine } from './node.ts'
+import { spreadCluster, THIRDS, until } from './spread.ts'
+import { Traffic } from './traffic.ts'
+import type { BrokerWorld } from './world.ts'
+
+const AFTER_KILL_MS = 1_500
+const AFTER_CUT_MS = 5_000
+/** Implementation specific error: try again later. */
+const NOT_NOW = 0x83
+const SERVER_UNAVAILABLE = 0x88
+
+/** Each node is the last one in turn. */
+function inTurn({ machines }: BrokerWorld, seed: number) {
+  return [0, 1, 2].map((i) => machines[(seed + i) % 3]) as [Machine, Machine, Machine]
+}
+
+/** Publishers of one node and sessions of another go on, while the third, which leads a range of each service, fails. */
+async function expectToGoOn(seed: number, fail: 'kill' | 'isolate', withinMs: number): Promise<void> {
+  const it = await spreadCluster(seed)
+  const [from, to, fails] = inTurn(it, seed)
+  const traffic = await Traffic.start(it, from, to)
+  await it.world.run(it.world.random.below(1_000))
+  it[fail](fails)
+  await it.world.run(withinMs + 1_000)
+  const { refusals, waitMsMax, accepted, got } = await traffic.end()
+  expect(refusals).toEqual([])
+  expect(waitMsMax).toBeLessThan(withinMs)
+  expect(got).toEqual(accepted)
+}
+
+test.each(seeds(4))('the majority goes on within 1.5 s of a kill, seed %i', (seed) =>
+  expectToGoOn(seed, 'kill', AFTER_KILL_MS),
+)
+
+test.each(seeds(3))('the majority goes on within 5 s of a cut, seed %i', (seed) =>
+  expectToGoOn(seed, 'isolate', AFTER_CUT_MS),
+)
+
+type Ask = () => Promise<Answer>
+
+/** What a node cannot do alone, with its refusal; `name` says in which range. Each kind has a run of its own: they wait together. */
+const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine, name: string) => Promise<Ask[]>]> = {
+  'QoS 1 and 2': [
+    NOT_NOW,
+    async (it, at, name) => {
+      const [one, two] = [await connected(it, at, { id: `${name}1` }), await connected(it, at, { id: `${name}2` })]
+      return [() => one.publish(name, 'x', { qos: 1 }), () => two.publish(name, 'x', { qos: 2 })]
+    },
+  ],
+  SUBSCRIBE: [
+    NOT_NOW,
+    async (it, at, name) => {
+      const caller = await connected(it, at, { id: name })
+      return [() => caller.subscribe(`${name}/new`)]
+    },
+  ],
+  'a persistent CONNECT': [
+    SERVER_UNAVAILABLE,
+    async (it, at, name) => [() => new Caller(it, at).connect(`${name}-late`, KEPT)],
+  ],
+}
+
+/** While nobody knows of the cut; when match leases have ended; when node leases have, and gossip has given the others up. */
+const AFTER = [0, 0, 2_000, 15_000].map((afterMs, i) => ({ afterMs, seed: 4 + i }))
+
+describe.each(Object.entries(ASKS))('the minority refuses %s within 5 s', (_, [refusal, prepare]) => {
+  test.each(AFTER)('$afterMs ms after a cut, and no more when it has healed, seed $seed', async ({ afterMs, seed }) => {
+    const it = await spreadCluster(seed)
+    const { world } = it
+    const [other, , alone] = inTurn(it, seed)
+    const local = await connected(it, alone, { id: 'local', filters: ['here'] })
+    const asks: Ask[] = []
+    for (const name of THIRDS) {
+      await connected(it, other, { id: `${name}-reads`, filters: [name], ...KEPT })
+      asks.push(...(await prepare(it, alone, name)))
+    }
+    const askAll = () => world.resolve(Promise.all(asks.map((ask) => ask())))
+
+    it.isolate(alone)
+    await world.run(afterMs)
+    const answers = await askAll()
+    expect(answers.map(({ code }) => code)).toEqual(asks.map(() => refusal))
+    expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeLessThan(AFTER_CUT_MS)
+    local.send({ cmd: 'publish', topic: 'here', payload: 'now', qos: 0, retain: false, dup: false })
+    await world.run(100)
+    expect(local.got).toEqual(['now'])
+
+    it.heal()
+    await until(it, () => alone.node!.ready)
+    await world.run(AFTER_CUT_MS)
+    expect((await askAll()).filter(({ code }) => code >= 0x80)).toEqual([])
+  })
+})
+
+test('the minority refuses within 5 s, however long gossip takes to suspect the others', async () => {
+  const it = await spreadCluster(1)
+  const [one, other, alone] = inTurn(it, 1)
+  const caller = await connected(it, alone, { id: 'c' })
+  for (const { rpcAddress } of [one, other]) {
+    it.wires.silence(alone.rpcAddress, rpcAddress)
+    it.wires.silence(rpcAddress, alone.rpcAddress)
+  }
+  const { code, tookMs } = await it.world.resolve(caller.subscribe('new'))
+  expect(code).toBe(NOT_NOW)
+  expect(tookMs).toBeLessThan(AFTER_CUT_MS)
+})
