@@ -2,8 +2,14 @@ import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
-async function connect(node: NodeProcess, clientId: string): Promise<{ mqtt: MqttClient; got: string[] }> {
-  const options = { clientId, protocolVersion: 5, reconnectPeriod: 0, keepalive: 0 } as const
+const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } }
+
+async function connect(
+  node: NodeProcess,
+  clientId: string,
+  session = {},
+): Promise<{ mqtt: MqttClient; got: string[] }> {
+  const options = { ...session, clientId, protocolVersion: 5, reconnectPeriod: 0, keepalive: 0 } as const
   const mqtt = await connectAsync(`mqtt://${node.listener('tcp')}`, options, false)
   const got: string[] = []
   mqtt.on('message', (topic, payload) => got.push(`${topic} ${payload}`))
@@ -51,16 +57,19 @@ test('a SUBACK is a route on every node, also on one that stood still meanwhile'
 test('a SUBACK is a route at once where all is well, for persistent sessions and groups too', async () => {
   await using(async (fleet) => {
     const nodes = await three(fleet)
-    const clients = await Promise.all(nodes.map((node, i) => connect(node, `c${i}`)))
+    // On each node one without a session, and one with.
+    const clients = await Promise.all([...nodes, ...nodes].map((node, i) => connect(node, `c${i}`, i < 3 ? {} : KEPT)))
+    const stored = () => Promise.all(nodes.map((node) => node.metric('flockmq_inbox_sessions')))
+    await eventually(async () => (await stored()).reduce((a, b) => a + b) === 3, 'three sessions are stored')
     const refusedBefore = await Promise.all(nodes.map((node) => node.metric('flockmq_dist_publishes_refused_total')))
     for (let round = 0; round < 60; round++) {
-      const [subscriber, publisher] = [clients[round % 3]!, clients[(round + 1 + (round % 2)) % 3]!]
+      const [subscriber, publisher] = [clients[round % 6]!, clients[(round + 1 + (round % 2)) % 3]!]
       const filter = round % 5 === 0 ? `$share/g${round}/at/${round}` : `at/${round}`
       await subscriber.mqtt.subscribeAsync(filter, { qos: 1 })
-      expect([round, await publish(publisher, `at/${round}`, 'x', round % 2 === 0 ? 1 : 2)]).toEqual([round, 0])
+      expect([round, await publish(publisher, `at/${round}`, 'x', round % 4 < 2 ? 1 : 2)]).toEqual([round, 0])
     }
     for (const [i, { got }] of clients.entries()) {
-      const own = Array.from({ length: 60 }, (_, round) => round).filter((round) => round % 3 === i)
+      const own = Array.from({ length: 60 }, (_, round) => round).filter((round) => round % 6 === i)
       await eventually(async () => own.every((round) => got.includes(`at/${round} x`)), `all of client ${i}`)
     }
     expect(await Promise.all(nodes.map((node) => node.metric('flockmq_dist_publishes_refused_total')))).toEqual(
