@@ -229,7 +229,11 @@ function joinFrontEnds(
   },
 ): JoinedFrontEnds {
   const lifeOf = (tenant: TenantId, topic: string) => dist.match(tenant, topic)
-  const deliveries = new Deliveries({ peers, run, table, lifeOf, events: plugins.events, clock, random, passOn })
+  const deliveries = new Deliveries({
+    ...{ peers, run, table, lifeOf, clock, random, passOn },
+    events: plugins.events,
+    lease: inbox.lease,
+  })
   const clients = hasClients
     ? new Clients({ peers, run, clock, whenThere: (done) => deliveries.whenThere(done) })
     : null

@@ -138,3 +138,25 @@ describe('a session expires by its interval', () => {
     await expectGone(it, probe)
   })
 })
+
+test.each([1, 2])(
+  'a node that stood still sends nothing to a client whose will was published, seed %i',
+  async (seed) => {
+    const it = await spreadCluster(seed)
+    const [other, , still] = it.machines as Three
+    const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1 } as const
+    const dead = await connected(it, still, { id: 'dead', filters: ['t'], will })
+    const watcher = await connected(it, other, { id: 'watcher', filters: ['will'] })
+    await it.world.resolve(watcher.publish('t', 'before'))
+    await it.world.run(100)
+    // It is the first that the node finds when it goes on.
+    void watcher.publish('t', 'late')
+    await it.world.run(0)
+    still.process.pause()
+    await it.world.runUntil(() => watcher.got.includes('gone'))
+    still.process.resume()
+    await it.world.run(1_000)
+    expect(dead.got).toEqual(['before'])
+    expect(dead.line.open).toBe(false)
+  },
+)

@@ -3,6 +3,7 @@ import type { HostId, TenantId } from '../../base/ids.ts'
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
+import type { Inbox } from '../../inbox/index.ts'
 import type { DropReason, EventBus } from '../../plugin/index.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { LocalTable } from '../routing/local-table.ts'
@@ -47,6 +48,8 @@ export interface DeliveriesOptions {
   events: Pick<EventBus, 'drop'>
   /** `Router.passOn`: see {@link Receiver}. */
   passOn: (message: Unfinished, expirySeconds: number, done: (error: Error | null) => void) => void
+  /** Looked at before a batch is delivered. Absent: no connection here rests on a lease. */
+  lease?: Inbox['lease']
   clock: Clock
   random: Random
   limits?: Partial<NodeLimits>
@@ -82,12 +85,12 @@ export class Deliveries implements OtherNodes, MetricSource {
     this.#receiver = new Receiver({ node: peers.node, table, lifeOf, nowMs: () => clock.now(), dropped, passOn })
     this.#asks = this.#createAsks()
     this.#arrivals = this.#createArrivals()
-    peers.handleMessages(DELIVER, { received: (from, batch) => this.#receiver.received(from, asBuffer(batch)) })
+    peers.handleMessages(DELIVER, { received: (from, batch) => this.#receiving().received(from, asBuffer(batch)) })
     peers.observeDiscards(DELIVER, {
       discarded: (_to, batch) => this.#discarded(asBuffer(batch)),
     })
     peers.handleRequests(GROUP, (batch, call) =>
-      call.answer(Uint8Array.from(this.#receiver.asked(call.from, asBuffer(batch)) ?? [])),
+      call.answer(Uint8Array.from(this.#receiving().asked(call.from, asBuffer(batch)) ?? [])),
     )
   }
 
@@ -163,6 +166,13 @@ export class Deliveries implements OtherNodes, MetricSource {
       this.#asks.askedAgain,
     )
     sink.gauge('flockmq_deliver_asks', 'Messages for groups whose member is not known yet', this.#asks.underWay)
+  }
+
+  /** This process may have stood still: whoever must not act any more is closed first. */
+  #receiving(): Receiver {
+    const { lease, clock } = this.#options
+    lease?.look(clock.monotonic())
+    return this.#receiver
   }
 
   #createAsks(): GroupAsks {
