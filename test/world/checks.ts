@@ -58,16 +58,15 @@ export class Checks {
       if (publish.outcome !== 'accepted' || !matches(subscription.filter, publish.topic)) continue
       if (publish.sentMs <= subscription.sinceMs) continue
       if (device.session.seen.has(publish.number)) continue
-      if (!device.persistent && this.#mayMiss(publish, device)) continue
+      if (!device.persistent && (this.#mayMiss(publish, device) || this.#mayBeRepetition(publish))) continue
       return `M1: message ${publish.number} of ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, is not at ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
     }
     return null
   }
 
   /**
-   * A live subscriber is promised all that is published at its own node. What is published at another one is accepted in
-   * that node's memory: it is lost where that dies before it has reached the subscriber's, and it is not sent where that
-   * holds the subscriber's for gone.
+   * What is published at another node than a live subscriber's is accepted in that node's memory: it is lost where that
+   * dies before it has reached the subscriber's, and it is not sent where that holds the subscriber's for gone.
    */
   #mayMiss({ nodes, sentMs, answeredMs }: Publish, { current }: Device): boolean {
     const { machines, partings } = this.#it
@@ -80,6 +79,15 @@ export class Checks {
         partings.gaveUp(from, to, { fromMs: sentMs, untilMs: answeredMs }) && this.#faults.broken(sentMs, answeredMs)
       )
     })
+  }
+
+  /**
+   * QoS 2 that a session sends again after a fault may have its number already, though it never was routed: live
+   * subscribers, who cannot tell a repetition, do not get it (`Repetition` of the router).
+   */
+  #mayBeRepetition({ qos, attempts, publisher, sentMs, answeredMs }: Publish): boolean {
+    if (qos !== 2 || attempts === 1 || !this.#faults.broken(sentMs, answeredMs)) return false
+    return this.#devices.some(({ name, persistent }) => name === publisher && persistent)
   }
 
   /** M7: each message is at one member. */
