@@ -18,6 +18,7 @@ export interface Incoming {
 
 interface Seen {
   id: number
+  qos: number
   /** The connection on which it came last. */
   link: number
   count: number
@@ -99,7 +100,9 @@ export class SessionState {
     this.#live.set(publish.topic, publish)
     const before = this.#seen.get(publish.number)
     if (before !== undefined && !shared) {
-      if (qos === 2) this.#fail(`M2: message ${publish.number} comes twice at QoS 2`)
+      // What a session was sent at QoS 0 has left no mark in its queue.
+      const isAnew = before.qos === 0 && publish.attempts > 1
+      if (qos === 2 && !isAnew) this.#fail(`M2: message ${publish.number} comes twice at QoS 2`)
       // Who publishes again makes a second message of it.
       const once = publish.attempts === 1 && persistent && qos === 1
       if (once && before.link === link) this.#fail(`M9: message ${publish.number} comes again on one connection`)
@@ -126,9 +129,9 @@ export class SessionState {
     this.#fail(`M5: message ${number}, retained on ${topic}, comes after ${live.number}, which is newer`)
   }
 
-  #note({ id, publish }: Incoming, link: number): void {
+  #note({ id, qos, publish }: Incoming, link: number): void {
     const count = (this.#seen.get(publish.number)?.count ?? 0) + 1
-    this.#seen.set(publish.number, { id, link, count })
+    this.#seen.set(publish.number, { id, qos, link, count })
   }
 
   #checkId({ id, publish, qos }: Incoming): void {
