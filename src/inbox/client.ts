@@ -168,8 +168,8 @@ export class InboxClient implements Inbox {
       { type: 'attach', key, connection, node, cleanStart, expirySeconds, will, ...client, limits },
       request,
     )
-    const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous } = response
-    const owner: Owner = { tenant, inbox, incarnation, connection, attachment }
+    const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous, tail = 0 } = response
+    const owner: Owner = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
     return {
       ...{ owner, sessionPresent, subscriptions, received, previous },
       groups: groupsOf(request, subscriptions),

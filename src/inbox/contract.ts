@@ -120,6 +120,8 @@ export interface Owner extends InboxKey {
   connection: string
   /** Rises with each attach of the session, given by it: the groups of the session know a stale owner by it. */
   attachment?: number
+  /** The last sequence of its queue when it attached: what it inserts itself comes behind. Absent: not known. */
+  tailAtAttach?: number
 }
 
 export interface AttachRequest extends InboxKey {

@@ -194,6 +194,8 @@ export interface AttachedAnswer {
   received: { packetId: number; number: number }[]
   ended: { incarnation: number; subscriptions: InboxSubscription[] } | null
   previous: { connection: string; node: string } | null
+  /** The last sequence of its queue. Older builds do not say. */
+  tail?: number
 }
 
 export type Query =

@@ -148,6 +148,7 @@ function answer(
     received: receivedBy(box),
     ended,
     previous,
+    tail: box.tally.get()!.tail,
   }
 }
 

@@ -94,15 +94,18 @@ export class RetainedStream {
    * is as good as sent. So it is where an earlier connection queued it and did not come to the end: all is read again.
    */
   sift(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
+    const { tailAtAttach = 0 } = this.#connection.control.owner!
     const left = entries.filter((entry) => {
       const { message, standing, dup, sequence } = entry
       if (message === null) return true
-      if (!standing) this.noteLive(message.topic, message.timestamp)
-      else if (this.#arrived(nameOf(message)) ? this.#isOld(message) : !dup && this.#isOwed(message.topic)) {
-        feed.acknowledge(sequence)
-        return false
+      if (!standing) {
+        this.noteLive(message.topic, message.timestamp)
+        return true
       }
-      return true
+      const isOwn = sequence > tailAtAttach && this.#arrived(nameOf(message))
+      const isPassedOver = isOwn ? this.#isOld(message) : !dup && this.#isOwed(message.topic)
+      if (isPassedOver) feed.acknowledge(sequence)
+      return !isPassedOver
     })
     // The last one that was waited for may be among them: where the queue is led elsewhere, it comes after its answer.
     this.#idle()

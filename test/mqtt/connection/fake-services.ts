@@ -135,7 +135,7 @@ export class FakeInbox implements Inbox {
     session.expirySeconds = request.expirySeconds
     const { tenant, inbox, connection } = request
     return {
-      owner: { tenant, inbox, incarnation: session.incarnation, connection },
+      owner: { tenant, inbox, incarnation: session.incarnation, connection, tailAtAttach: this.inserted.length },
       sessionPresent: known !== undefined,
       subscriptions: [...session.subscriptions.values()],
       groups: [],

@@ -394,6 +394,26 @@ describe('retained messages of a persistent session', () => {
     ])
   })
 
+  test('that an earlier connection has queued are not taken for its own, which come behind them', async () => {
+    const harness = await setup(1)
+    const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
+    const before = await harness.connect(session)
+    await subscribe(before, 'r/#', 1)
+    await harness.until(() => harness.inbox.inserted.length === 1)
+    before.transport.close()
+    const client = await harness.connect({ ...session, cleanStart: false })
+    await harness.until(() => harness.inbox.inserted.length === 2)
+    await harness.settle()
+    const [earlier, own] = queued(harness.inbox.inserted, 1) as [FeedEntry, FeedEntry]
+    const message = messageOf({ topic: 'r/0', payload: 'newer', timestamp: 2000 })
+    const live = { ...own, message, retain: false, standing: false }
+    for (const entry of [earlier, live, { ...own, sequence: 3, packetId: 4 }]) {
+      harness.inbox.sinks.get('p')!.entries([entry])
+    }
+    await harness.settle()
+    expect(client.payloads()).toEqual(['newer'])
+  })
+
   test('that did not all come are sent anew to the next connection', async () => {
     const harness = await setup(5)
     const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
