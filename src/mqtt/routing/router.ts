@@ -64,7 +64,7 @@ export interface RouterParts {
 
 /**
  * A QoS 2 publish of a persistent session: inboxes drop repetitions by its number. `repeated`: it may have been routed
- * before, so those who cannot tell a repetition (transient subscribers) do not get it.
+ * before, so those who cannot tell a repetition (transient subscribers, and all at QoS 0) do not get it.
  */
 export type Repetition = (Dedup & { repeated: boolean }) | null
 
@@ -259,6 +259,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#keptTargets(publication, entry)
     waiter.matched += targets.length
+    // QoS 0 goes past the queue, which alone can tell a repetition: it may be lost, and must not come twice (MQTT 5.0 3.8.4).
+    if (again) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
 

@@ -310,6 +310,17 @@ describe('a QoS 2 publish that may have been routed before', () => {
     await settle()
     expect([subscriber.delivered, member.delivered, parts.delivered]).toEqual([['hello q2 []'], ['hello q2 []'], ['r']])
   })
+
+  test('not to those that take it at QoS 0, past their queue', async () => {
+    const parts = setup()
+    const atQos0 = inboxOf('zero', { qos: 0 })
+    const entry = entryOf({ inboxes: [atQos0, inboxOf('i')] })
+    for (const repeated of [false, true]) {
+      publish(parts, entry, messageOf({ qos: 2 }), { publisher: 'p' as InboxId, number: 5, repeated })
+    }
+    await settle()
+    expect(parts.inbox.inserted.map(({ targets }) => targets.map(({ inbox }) => inbox))).toEqual([['zero', 'i'], ['i']])
+  })
 })
 
 describe('a shared group', () => {
