@@ -96,7 +96,7 @@ export class SessionState {
     if ((this.#overdue.get(publish.topic)?.number ?? Number.POSITIVE_INFINITY) <= publish.number) {
       this.#overdue.delete(publish.topic)
     }
-    if (message.retain) return this.#checkRetained(message)
+    if (message.retain) return this.#checkRetained(message, link)
     this.#live.set(publish.topic, publish)
     const before = this.#seen.get(publish.number)
     if (before !== undefined && !shared) {
@@ -117,10 +117,12 @@ export class SessionState {
   }
 
   /** M5: what is retained and older than what came is not sent any more. */
-  #checkRetained({ publish, dup }: Incoming): void {
+  #checkRetained({ publish, dup }: Incoming, link: number): void {
     const { number, topic, answeredMs } = publish
     const live = this.#live.get(topic)
     if (live === undefined || this.#ledger.skewed || answeredMs > live.sentMs) return
+    // QoS 0 may never have been stored, and only the connection that it came on knows of it.
+    if (live.qos === 0 && this.#seen.get(live.number)!.link !== link) return
     // What was passed over looks, after a crash, like what was sent: it comes again, and what is newer behind it.
     if (dup) {
       if (!this.#sentRetained.has(publish)) this.#overdue.set(topic, live)
