@@ -73,10 +73,10 @@ describe('an overtaken message is out of order', () => {
   const moved = { node: 'n2', dialledMs: 9_000, acceptedMs: 9_100 }
 
   /** What is found where the first message comes last, the other one having been sent over that connection. */
-  function found(way: typeof first, dueMs?: number, ways = [first]): string[] {
+  function found(way: typeof first, dueMs?: number, ways = [first], outcome: Publish['outcome'] = 'ok'): string[] {
     const given = history()
     if (dueMs !== undefined) given.sessions[0]!.dueMs = dueMs
-    given.publishes.push(publish('p-1', { ways }), publish('p-2', { ways: [way] }))
+    given.publishes.push(publish('p-1', { ways, outcome }), publish('p-2', { ways: [way] }))
     given.deliveries.push(delivery('p-2'), delivery('p-1', { packetId: 2, atMs: 12_000, node: 'n3' }))
     const logbook = new Logbook()
     const cut: Deed = { kind: 'cut', ways: [{ from: 0, to: 2 }] }
@@ -99,8 +99,12 @@ describe('an overtaken message is out of order', () => {
     expect(found({ ...moved, dialledMs: 1_000, acceptedMs: 1_010 }, 0)).toEqual([])
   })
 
-  test('in a persistent session whatever happened', () => {
-    expect(found({ ...moved, acceptedMs: 10_600 })).toHaveLength(1)
+  test('in a persistent session whatever happened, unless it was refused and its publisher has moved on', () => {
+    const waited = { ...moved, acceptedMs: 10_600 }
+    expect(found(waited)).toHaveLength(1)
+    expect(found(waited, undefined, [first], 'failed')).toEqual([])
+    expect(found({ ...waited, node: first.node }, undefined, [first], 'failed')).toHaveLength(1)
+    expect(found(moved, undefined, [first], 'failed')).toHaveLength(1)
   })
 })
 

@@ -46,7 +46,7 @@ export class Judge {
   readonly #told = new Set<string>()
   readonly #cancelled = new Set<string>()
   /** Messages that a publisher on its way to another node could not have waited for. */
-  readonly #late = new Set<string>()
+  readonly #late = { lateAfterMove: new Set<string>(), lateAfterRefusal: new Set<string>() }
   /** How many of each array belong to the round before. */
   #before = { publishes: 0, deliveries: 0 }
   /** All that was found. */
@@ -61,6 +61,7 @@ export class Judge {
     dup: 0,
     wills: 0,
     lateAfterMove: 0,
+    lateAfterRefusal: 0,
   }
 
   constructor(history: History, without: readonly CheckName[], logbook = new Logbook()) {
@@ -101,9 +102,9 @@ export class Judge {
     const { session, detail, overtaken } = violation
     if (overtaken === undefined) return this.tell(kindOf(violation), session, detail)
     const isTransient = this.#history.sessions.some(({ name, dueMs }) => name === session && dueMs !== undefined)
-    if (isTransient && mayOvertake(overtaken, this.#logbook)) {
-      this.#late.add(`${session} ${overtaken.late.id}`)
-      this.counts.lateAfterMove = this.#late.size
+    if ((isTransient || overtaken.late.outcome === 'failed') && mayOvertake(overtaken, this.#logbook)) {
+      const kind = isTransient ? 'lateAfterMove' : 'lateAfterRefusal'
+      this.counts[kind] = this.#late[kind].add(`${session} ${overtaken.late.id}`).size
       return
     }
     this.tell('order', session, `${detail}; ${describeOvertaken(overtaken, this.#logbook)}`)

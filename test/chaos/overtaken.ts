@@ -8,7 +8,7 @@ const WAIT_MS = 1_500
 const BLIND_MS = 5_000
 
 /**
- * Whether a subscriber without a session may see it. Within one node never. Where the publisher has moved, only if the new
+ * Whether a subscriber without a session may see it, or anybody of a message that was refused. Within one node never. Where the publisher has moved, only if the new
  * node has waited as long as it does, or could not know of the old connection.
  */
 export function mayOvertake({ late, later }: Overtaken, logbook: Logbook): boolean {
