@@ -1,6 +1,7 @@
 /** FlockMQ as users start it. Needs `npm run build` before. */
 import { existsSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { brokerCore, freePort, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'
 
@@ -25,8 +26,7 @@ export async function launchFlockmq({ port, folder, set, allCores }: Launch): Pr
   ]
   // As `npm start` and the command itself start it.
   const args = [
-    '--max-semi-space-size=32',
-    '--initial-heap-size=256',
+    ...NODE_FLAGS,
     flockmqProgram(),
     'start',
     '--data',

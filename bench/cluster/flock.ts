@@ -1,4 +1,5 @@
 /** Nodes of one cluster, as users start them, on this machine. */
+import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
 import { removeFolder, temporaryFolder } from '../brokers/index.ts'
@@ -125,15 +126,7 @@ async function launch(
     ...set,
   ]
   const args = [
-    ...[
-      '--max-semi-space-size=32',
-      '--initial-heap-size=256',
-      ...nodeOptions,
-      flockmqProgram(),
-      'start',
-      '--data',
-      folder,
-    ],
+    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(), 'start', '--data', folder],
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `127.0.0.1:${seed}`]),
   ]

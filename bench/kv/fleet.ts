@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import type { RangeStats } from '../../src/kv/store/figures.ts'
 import { rssMib } from '../proc.ts'
 import { Caller } from './calls.ts'
@@ -24,8 +25,6 @@ export interface FleetOptions {
   folder?: string
 }
 
-/** As the broker itself is started. */
-const NODE_OPTIONS = ['--max-semi-space-size=32', '--initial-heap-size=256']
 const POLL_MS = 20
 const WAIT_MS_MAX = 60_000
 
@@ -98,7 +97,7 @@ export class Fleet {
     this.#options = options
     this.#folder = mkdtempSync(join(options.folder ?? tmpdir(), 'flockmq-fleet-'))
     for (let i = 1; i <= options.stores; i++) this.#add(`s${i}`)
-    this.client = new Member('client', null, options.program, NODE_OPTIONS)
+    this.client = new Member('client', null, options.program, NODE_FLAGS)
   }
 
   /** Starts all; every range has a leader afterwards. */
@@ -215,7 +214,7 @@ export class Fleet {
 
   #add(name: string): Member {
     const { program, nodeOptions = [] } = this.#options
-    const member = new Member(name, join(this.#folder, name), program, [...NODE_OPTIONS, ...nodeOptions])
+    const member = new Member(name, join(this.#folder, name), program, [...NODE_FLAGS, ...nodeOptions])
     this.stores.push(member)
     return member
   }

@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import { NODE_FLAGS } from '../node-flags.ts'
 import type { NodePlan } from './plan.ts'
 
 /** Seen from build/dev/deploy/local. */
@@ -24,14 +25,10 @@ export class NodeProcess {
   constructor(plan: NodePlan, line: (text: string) => void) {
     this.plan = plan
     // In a process group of its own: Ctrl-C reaches only the caller, which stops the nodes one after the other.
-    this.#child = spawn(
-      process.execPath,
-      ['--max-semi-space-size=32', '--initial-heap-size=256', PROGRAM, ...plan.args],
-      {
-        detached: true,
-        stdio: ['ignore', 'pipe', 'pipe'],
-      },
-    )
+    this.#child = spawn(process.execPath, [...NODE_FLAGS, PROGRAM, ...plan.args], {
+      detached: true,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    })
     for (const stream of [this.#child.stdout!, this.#child.stderr!]) createInterface(stream).on('line', line)
     this.ended = new Promise((resolve) => {
       const end = (how: string, failed: boolean) => resolve({ name: plan.name, how, failed })

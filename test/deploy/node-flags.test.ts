@@ -1,0 +1,13 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { NODE_FLAGS } from '../../deploy/node-flags.ts'
+
+test.each([
+  'package.json',
+  'src/main.ts',
+  'deploy/systemd/flockmq.service',
+  'deploy/docker/Dockerfile',
+  'deploy/README.md',
+])('%s has the flags of Node.js that the bench measures with', (path) => {
+  expect(readFileSync(path, 'utf8').replaceAll('", "', ' ')).toContain(NODE_FLAGS.join(' '))
+})
