@@ -1,7 +1,13 @@
 import { ByTenant } from '../../base/by-tenant.ts'
 
-/** Opening connections has so much of a turn, and one of them always its chance. A storm of connects goes on for many turns. */
-const OPENING_MS = 1
+/** A connection is opened as it comes where the turn is younger than this: less than opening one takes. */
+const FRESH_MS = 0.1
+/**
+ * The others get this share of the time that all else took in the turn, and one of them always its chance. So a storm of connects
+ * makes a turn longer in proportion, however short it is, and goes on for many turns.
+ */
+const OPENING_SHARE = 0.25
+const OPENING_MS_MAX = 1
 
 /**
  * How long one turn of the event loop may parse: a flood on some sockets must not keep timers, other clients or the
@@ -15,6 +21,8 @@ export class Turn {
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
   #startMs = 0
+  /** When the last of those that waited to be opened had had its chance. */
+  #openedAtMs = 0
   #running = false
   readonly #waiting = new ByTenant<Resumable>()
   readonly #opening = new ByTenant<Resumable>()
@@ -48,7 +56,7 @@ export class Turn {
 
   /** True where a connection that is not open yet has to wait. */
   crowded(nowMs = this.#monotonic()): boolean {
-    return this.#opening.count > 0 || nowMs - this.#startMs > OPENING_MS
+    return this.#opening.count > 0 || nowMs - this.#startMs > FRESH_MS
   }
 
   /** Goes on with `connection` in a later turn. */
@@ -69,14 +77,21 @@ export class Turn {
   #next(): void {
     this.#running = false
     if (this.#waiting.count + this.#opening.count === 0) return
+    const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()
     // Those that stop again stand behind those that had no chance yet.
     for (let left = this.#waiting.count; left > 0 && !this.exhausted(); left--) this.#waiting.take().resume()
-    const untilMs = this.#monotonic() + OPENING_MS
+    if (this.#opening.count > 0) this.#openSome(sinceMs)
+  }
+
+  #openSome(sinceMs: number): void {
+    const nowMs = this.#monotonic()
+    const untilMs = nowMs + Math.min(OPENING_MS_MAX, (nowMs - sinceMs) * OPENING_SHARE)
     while (this.#opening.count > 0) {
       const next = this.#opening.take()
       next.resume()
-      if (next.alone === true || this.#monotonic() >= untilMs) return
+      this.#openedAtMs = this.#monotonic()
+      if (next.alone === true || this.#openedAtMs > untilMs) return
     }
   }
 }

@@ -156,29 +156,37 @@ describe('turns', () => {
     },
   )
 
-  test('of a hundred that are to be opened, two a turn have their chance, and no message stands behind them', () => {
-    const clock = { now: 0 }
-    const loop = new Loop()
-    const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
-    let done = 0
-    for (let i = 0; i < 100; i++) {
-      turn.open(() => {
-        clock.now += 0.6
-        done++
-      })
-    }
-    const perTurn = [done]
-    const flood = new Parser(turn, clock)
-    while (done < 100) {
-      expect(turn.congested).toBe(false)
-      flood.data(5)
-      expect(flood.work).toBe(0)
-      const before = done
+  test.each([
+    { messagesMs: 0, stepMs: 0.15, each: 1 },
+    { messagesMs: 0.5, stepMs: 0.15, each: 1 },
+    { messagesMs: 2, stepMs: 0.15, each: 4 },
+    { messagesMs: 4.5, stepMs: 0.15, each: 7 },
+    { messagesMs: 4.5, stepMs: 2, each: 1 },
+  ])(
+    'beside $messagesMs ms of messages, $each of $stepMs ms are opened a turn, and no message stands behind them',
+    ({ messagesMs, stepMs, each }) => {
+      const clock = { now: 0 }
+      const loop = new Loop()
+      const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
+      let done = 0
+      for (let i = 0; i < 100; i++) {
+        turn.open(() => {
+          clock.now += stepMs
+          done++
+        })
+      }
+      expect(done).toBe(1)
       loop.turn()
-      perTurn.push(done - before)
-    }
-    expect(perTurn).toEqual(new Array(50).fill(2))
-  })
+      const perTurn = Array.from({ length: 10 }, () => {
+        expect(turn.congested).toBe(false)
+        clock.now += messagesMs
+        const before = done
+        loop.turn()
+        return done - before
+      })
+      expect(perTurn).toEqual(new Array(10).fill(each))
+    },
+  )
 
   test('what goes on alone ends its turn, and lets other tenants pass in between', () => {
     const loop = new Loop()
