@@ -31,7 +31,7 @@ export class SocketTransport implements Transport {
     socket.pause()
     socket.on('data', (buffer) => this.onData(buffer))
     socket.on('drain', () => this.onDrain())
-    socket.on('end', () => this.#awaitClose())
+    socket.on('end', () => this.#peerEnded())
     socket.on('error', (error) => {
       this.#error ??= error
     })
@@ -80,6 +80,13 @@ export class SocketTransport implements Transport {
 
   setNoDelay(on: boolean): void {
     this.#socket!.setNoDelay(on)
+  }
+
+  /** Where the kernel has all that was written, closing says as much as a shutdown before it would, for two thirds of the time. */
+  #peerEnded(): void {
+    const socket = this.#socket!
+    if (socket.writableLength === 0 && !('encrypted' in socket)) this.destroy()
+    else this.#awaitClose()
   }
 
   /** One side has closed, and the socket ends the other once what waits is sent: not for ever. */
