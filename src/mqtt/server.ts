@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { Roster } from '../base/roster.ts'
 import { FlapGuard, type TenantSettings } from '../plugin/index.ts'
 import { REASON } from './codec/index.ts'
 import type { AttachRefusal } from './connection/attach.ts'
@@ -43,7 +44,7 @@ export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
   readonly #options: MqttOptions
   readonly #front: FrontEnd
-  readonly #connections = new Set<Connection>()
+  readonly #connections = new Roster<Connection>()
   /** Sends clients to other nodes. */
   readonly mover: Mover
   /** What operators see and do of clients. */
@@ -121,8 +122,7 @@ export class MqttServer implements MetricSource {
   accept(transport: Transport, info: ConnectionInfo): void {
     if (this.#stopping) return transport.destroy()
     const connection = new Connection(this.#front, transport, info)
-    this.#connections.add(connection)
-    connection.control.onGone = () => this.#connections.delete(connection)
+    connection.control.onGone = this.#connections.add(connection)
   }
 
   /** Connections of the process, until their sessions are given up. */

@@ -174,7 +174,7 @@ async function attachSession(
   // Many may come before one of them is counted where it is stored.
   persistentSessions.claim(1)
   const leaving = new AbortController()
-  connection.onLeft = () => leaving.abort()
+  connection.onLeft = leaving.abort.bind(leaving)
   const waitedMs = front.clock.monotonic() - askedMs
   const attached: Attached = await front.inbox.attach({ ...request, left: leaving.signal, waitedMs })
   connection.onLeft = null

@@ -112,12 +112,10 @@ export class Connection implements Subscriber {
     this.session = new Session(info.acceptedAtMs, front.limits)
     this.#reader = new FrameReader(front.limits.packetBytesMax)
     this.control = new Control(this, info)
-    transport.onData = (chunk) => this.#onData(chunk)
-    transport.onDrain = () => this.drained()
-    transport.onClose = () => {
-      this.#isCut = true
-      this.control.end({ type: 'closed' })
-    }
+    // Not `x.y = () => {}`: V8 makes such a function among the old objects, and it would keep this one alive for minutes.
+    transport.onData = this.#onData.bind(this)
+    transport.onDrain = this.drained.bind(this)
+    transport.onClose = this.#onClose.bind(this)
   }
 
   /** Bytes of memory held for this client: input not handled yet, output not sent yet. */
@@ -304,17 +302,21 @@ export class Connection implements Subscriber {
     if (!this.#spoken && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
     if (this.#blocks > 0) return this.#reader.retain()
-    const turn = this.front.turn
+    const { turn } = this.front
     turn.begin()
     // A CONNECT costs as much as dozens of messages, and they come in storms.
     if (this.#open ? turn.congested : turn.crowded(nowMs)) {
       this.#reader.retain()
       this.block()
-      turn.later(this)
-      return
+      return turn.later(this)
     }
     this.#parse()
     this.front.flush.readEnded()
+  }
+
+  #onClose(): void {
+    this.#isCut = true
+    this.control.end({ type: 'closed' })
   }
 
   /** Whoever does not begin with a CONNECT speaks something else, such as HTTP, and waits for no packet to end. */
@@ -411,12 +413,11 @@ export class Connection implements Subscriber {
   #meterInput(metered: boolean): void {
     if (metered === this.#metered) return
     this.#metered = metered
-    const take = (chunk: Buffer) => this.#onData(chunk)
     const takeMetered = (chunk: Buffer) => {
       this.#onData(chunk)
       this.#pace?.read(chunk.length)
     }
-    this.transport.onData = metered ? takeMetered : take
+    this.transport.onData = metered ? takeMetered : this.#onData.bind(this)
   }
 
   #onOther(reader: FrameReader): void {
@@ -442,8 +443,8 @@ export class Connection implements Subscriber {
     const failure = parseAck(ackView, reader.buffer, reader.first, reader.body, reader.end, this.version)
     if (failure !== 0) return this.fail(failure, 'An acknowledgement is malformed')
     const { type, packetId } = ackView
-    if (this.front.events.messages || ackView.reasonCode >= 0x80) this.#tellAck()
     const failed = ackView.reasonCode >= 0x80
+    if (this.front.events.messages || failed) this.#tellAck()
     const outbound = this.outbound!
     if (type === PACKET.PUBACK) outbound.onPuback(packetId)
     else if (type === PACKET.PUBCOMP) outbound.onPubcomp(packetId)

@@ -13,6 +13,7 @@ import {
   type Subscribe,
 } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
+import type { ClaimedConnection } from '../registry/index.ts'
 import type { Published } from '../routing/waiter.ts'
 import type { Attachment, Effect, Input } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
@@ -39,7 +40,7 @@ const SETTLE_MS = 1000
  * The host of a session: performs what the state machine decides. All that is not a message or an acknowledgement goes
  * through here; nothing in here is on the hot path.
  */
-export class Control implements Registered {
+export class Control implements Registered, ClaimedConnection {
   /** Set where the inbox service knows this session. */
   owner: Owner | null = null
   /** True: subscriptions and queue live in the inbox. */
@@ -48,6 +49,7 @@ export class Control implements Registered {
   willDelaySeconds: number | null = null
   /** What its will needs a permission for, where that may be withdrawn; null: nothing. */
   will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
+  token: ClaimedConnection['token'] = null
   readonly info: ConnectionInfo
   readonly #connection: Connection
   readonly #front: FrontEnd
@@ -185,7 +187,7 @@ export class Control implements Registered {
   }
 
   mayReceive(topic: string): boolean {
-    const permissions = this.#connection.session.identity!.permissions
+    const { permissions } = this.#connection.session.identity!
     return permissions.all || permissions.receive(topic)
   }
 
@@ -307,7 +309,7 @@ export class Control implements Registered {
   #authenticate(packet: Connect): void {
     const answer = this.#front.auth.authenticate(toAuthRequest(packet, this.#clientId, this.info))
     const done = (result: AuthResult) =>
-      this.#authenticated(result.result === 'accepted' ? { ...result, data: null } : result)
+      this.#authenticated(result.result === 'accepted' ? { data: null, ...result } : result)
     if (answer instanceof Promise) this.#blockFor(answer, done)
     else done(answer)
   }
@@ -348,8 +350,7 @@ export class Control implements Registered {
     const { will } = packet
     this.willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)
     if (will !== null && connection.session.identity!.permissions.atHand === true) {
-      const { topic, qos, retain } = will
-      this.will = { topic, qos, retain }
+      this.will = { topic: will.topic, qos: will.qos, retain: will.retain }
     }
     const { generation } = this.#front.auth
     const attaching = attach(this.#front, connection, this, agreement, packet)
@@ -386,7 +387,7 @@ export class Control implements Registered {
       watch: front.events,
       sent: (packet) => front.events.report('deliver.sent', connection.tenant, connection.clientId, 0, packet),
     })
-    outbound.onRoom = () => this.#retained?.wake()
+    outbound.onRoom = this.drained.bind(this)
     connection.opened(outbound)
     this.#subscriptions = attachment.persistent
       ? new PersistentSubscriptions(connection, attachment.owner!, this.#resumed, (reason) => this.#lostSession(reason))

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { Roster } from '../../base/roster.ts'
 import { REASON } from '../codec/index.ts'
 import type { AttachRefusal } from './attach.ts'
 import type { Connection } from './connection.ts'
@@ -27,7 +28,7 @@ const SLICE = 16_384
  * twice by one order, though it may have come back here.
  */
 export class Mover {
-  readonly #connections: ReadonlySet<Connection>
+  readonly #connections: Roster<Connection>
   readonly #clock: Clock
   readonly #hasPlace: (tenant: TenantId) => boolean
   #order: MoveOrder | null = null
@@ -43,7 +44,7 @@ export class Mover {
   movedTotal = 0
 
   /** @param hasPlace the tenant's clients are where they belong: only an emptied node sends them away */
-  constructor(connections: ReadonlySet<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
+  constructor(connections: Roster<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
     this.#connections = connections
     this.#clock = clock
     this.#hasPlace = hasPlace

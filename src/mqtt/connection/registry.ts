@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import type { Slot } from '../../base/roster.ts'
 
 /** A connection as the registry sees it. */
 export interface Registered {
@@ -11,7 +12,7 @@ export interface Registered {
  * that of several the last wins, and waits until the one before has given its session up.
  */
 export class Registry<Who extends Registered = Registered> {
-  readonly #tenants = new Map<TenantId, Map<string, Who>>()
+  readonly #tenants = new Map<TenantId, Map<string, Slot<Who>>>()
   readonly #counted: (tenant: TenantId, connections: number) => void
 
   /** @param counted told whenever a tenant has more or fewer connections */
@@ -20,7 +21,7 @@ export class Registry<Who extends Registered = Registered> {
   }
 
   get(tenant: TenantId, clientId: string): Who | undefined {
-    return this.#tenants.get(tenant)?.get(clientId)
+    return this.#tenants.get(tenant)?.get(clientId)?.item ?? undefined
   }
 
   /** Connections of a tenant. */
@@ -45,21 +46,28 @@ export class Registry<Who extends Registered = Registered> {
       clients = new Map()
       this.#tenants.set(tenant, clients)
     }
-    const before = clients.get(clientId)
-    clients.set(clientId, who)
-    if (before === undefined) this.#counted(tenant, clients.size)
-    return before === undefined || before === who ? null : before.takeOver()
+    const slot = clients.get(clientId)
+    if (slot === undefined) {
+      clients.set(clientId, { item: who })
+      this.#counted(tenant, clients.size)
+      return null
+    }
+    const before = slot.item!
+    slot.item = who
+    return before === who ? null : before.takeOver()
   }
 
   release(tenant: TenantId, clientId: string, who: Who): void {
     const clients = this.#tenants.get(tenant)
-    if (clients?.get(clientId) !== who) return
+    const slot = clients?.get(clientId)
+    if (clients === undefined || slot?.item !== who) return
+    slot.item = null
     clients.delete(clientId)
     if (clients.size === 0) this.#tenants.delete(tenant)
     this.#counted(tenant, this.count(tenant))
   }
 
   *all(): Iterable<Who> {
-    for (const clients of this.#tenants.values()) yield* clients.values()
+    for (const clients of this.#tenants.values()) for (const { item } of clients.values()) yield item!
   }
 }

@@ -1,3 +1,4 @@
+import type { Roster } from '../../base/roster.ts'
 import { isShared } from '../../base/topic.ts'
 import type { Feed, FeedEntry, InboxKey } from '../../inbox/index.ts'
 import type { Identity, Permissions } from '../../plugin/index.ts'
@@ -14,12 +15,12 @@ const SLICE = 64
  * once rules have changed. Only rules at hand are asked: nobody loses a subscription because somebody else does not answer.
  */
 export class Withdrawals {
-  readonly #connections: ReadonlySet<Connection>
+  readonly #connections: Roster<Connection>
   readonly #front: FrontEnd
   #generation: number
   #rest: Iterator<Connection> | null = null
 
-  constructor(connections: ReadonlySet<Connection>, front: FrontEnd) {
+  constructor(connections: Roster<Connection>, front: FrontEnd) {
     this.#connections = connections
     this.#front = front
     this.#generation = front.auth.generation
@@ -31,7 +32,7 @@ export class Withdrawals {
     if (generation === this.#generation) return
     this.#generation = generation
     const isUnderWay = this.#rest !== null
-    this.#rest = this.#connections.values()
+    this.#rest = this.#connections[Symbol.iterator]()
     if (!isUnderWay) this.#step()
   }
 

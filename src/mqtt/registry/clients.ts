@@ -19,6 +19,8 @@ const CLIENTS: MessageChannel<Uint8Array> = {
 export interface ClaimedConnection {
   /** It has published something that other nodes may get. */
   readonly publishedFar: boolean
+  /** Its claim, from {@link ClusterClients.claim} until the release: only they set it. */
+  token: Token | null
   /** Ends it because a later one came for its client id (0x8E). Resolves once its session is given up. */
   takeOver(): Promise<void>
 }
@@ -50,9 +52,9 @@ export interface ClientsOptions {
   options?: Partial<RegistryOptions>
 }
 
-interface Token {
+export interface Token {
   key: string
-  /** Null: it is gone, and what it published is on its way. */
+  /** Null: it is gone; what it published may be on its way. */
   who: ClaimedConnection | null
   answer: ((granted: boolean) => void) | null
   /** An earlier connection's publishes may still be on their way from here. */
@@ -68,7 +70,6 @@ export class Clients implements ClusterClients, MetricSource {
   readonly #machine: ClientRegistry<Token>
   readonly #reach = new Reach()
   readonly #unwatch: () => void
-  readonly #tokens = new Map<ClaimedConnection, Token>()
   /** Of connections that are gone, whose publishes are on their way: by their keys. */
   readonly #leaving = new Map<string, Token>()
   #flushPlanned = false
@@ -97,25 +98,25 @@ export class Clients implements ClusterClients, MetricSource {
     return new Promise((resolve) => {
       const key = keyOf(tenant, clientId)
       const token: Token = { key, who, answer: resolve, follows: this.#leaving.has(key) }
-      this.#tokens.set(who, token)
+      who.token = token
       this.#machine.claim(token.key, token, time, this.#nowMs())
       this.#perform()
     })
   }
 
   abandon(who: ClaimedConnection): void {
-    const answer = this.#tokens.get(who)?.answer ?? null
+    const answer = who.token?.answer ?? null
     if (answer !== null) this.release(who)
   }
 
   release(who: ClaimedConnection): void {
-    const token = this.#tokens.get(who)
-    if (token === undefined) return
-    this.#tokens.delete(who)
+    const { token } = who
+    if (token === null) return
+    who.token = null
+    token.who = null
     token.answer?.(false)
     token.answer = null
     if (!who.publishedFar && !token.follows) return this.#withdraw(token)
-    token.who = null
     this.#leaving.set(token.key, token)
     this.#options.whenThere(() => {
       if (this.#leaving.get(token.key) === token) this.#leaving.delete(token.key)

@@ -401,8 +401,8 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
 const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   {
     file: 'mqtt/connection/registry.ts',
-    before: 'return before === undefined || before === who ? null : before.takeOver()',
-    after: 'return before === undefined || before !== who ? null : before.takeOver()',
+    before: 'return before === who ? null : before.takeOver()',
+    after: 'return before !== who ? null : before.takeOver()',
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {

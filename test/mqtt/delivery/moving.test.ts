@@ -5,6 +5,7 @@ import { type DeliveryNode, Nodes, TENANT } from './nodes.ts'
 /** A publisher's connection to one of the nodes. */
 class Connection implements ClaimedConnection {
   publishedFar = false
+  token = null
   accepted = false
   readonly #node: DeliveryNode
 

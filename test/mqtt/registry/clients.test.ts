@@ -27,6 +27,7 @@ class FakeConnection {
   readonly node: FakeNode
   readonly key: string
   readonly publishedFar = false
+  token = null
   state: 'asks' | 'open' | 'refused' | 'closing' | 'closed' = 'asks'
 
   constructor(node: FakeNode, key: string) {
