@@ -15,6 +15,7 @@ import { Leftovers } from './connection/leftovers.ts'
 import { Mover } from './connection/mover.ts'
 import { OpenSessions } from './connection/open-sessions.ts'
 import { Registry } from './connection/registry.ts'
+import { Sweep } from './connection/sweep.ts'
 import { Turn } from './connection/turn.ts'
 import { Withdrawals } from './connection/withdrawals.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
@@ -55,6 +56,7 @@ export class MqttServer implements MetricSource {
   #listenerMetrics: ListenerMetrics | null = null
   #endTicks: () => void = () => {}
   #stopping = false
+  #stopped = false
   /** As of the last tick. */
   #heldBytes = 0
   /** Of counting what is held. */
@@ -114,6 +116,7 @@ export class MqttServer implements MetricSource {
       await Promise.race([Promise.all(left), overdue])
     }
     cancel()
+    this.#stopped = true
     this.#endTicks()
     this.#endWatch()
   }
@@ -141,27 +144,22 @@ export class MqttServer implements MetricSource {
 
   #tick(): void {
     const { clock } = this.#parts
-    const now = clock.monotonic()
+    const nextMs = clock.monotonic() + TICK_MS
     if (this.#changed.size > 0) this.#renewSettings()
     this.#withdrawals.look()
-    let held = 0
-    this.#round++
-    if (this.#round % OWED_TICKS === 0) this.#parts.table.settleOwed()
-    this.#parts.traffic.beginTick()
-    for (const connection of this.#connections) {
-      if (connection.output.unsentBytes > 0) connection.drained()
-      connection.noteUnsent()
-      const { heldBytes, traffic, outbound, use } = connection
-      held += heldBytes
-      traffic.heldBytes += heldBytes
-      use.addMemory(heldBytes, this.#round)
-      if (outbound !== null) traffic.inFlight += outbound.inFlight
-      if (connection.deadlineMs <= now) connection.control.end({ type: 'tick' })
-    }
-    this.#heldBytes = held
-    this.#overloaded = held > this.#options.heldBytesMax || isOver(this.#options.processBytesMax)
-    if (held > this.#options.heldBytesMax) this.#shedLoad(held)
-    this.#endTicks = clock.after(TICK_MS, () => this.#tick())
+    if (++this.#round % OWED_TICKS === 0) this.#parts.table.settleOwed()
+    new Sweep(this.#connections, this.#front, this.#round).run((heldBytes) => {
+      if (this.#stopped) return
+      this.#swept(heldBytes)
+      this.#endTicks = clock.after(Math.max(0, nextMs - clock.monotonic()), () => this.#tick())
+    })
+  }
+
+  #swept(heldBytes: number): void {
+    this.#parts.traffic.endTick()
+    this.#heldBytes = heldBytes
+    this.#overloaded = heldBytes > this.#options.heldBytesMax || isOver(this.#options.processBytesMax)
+    if (heldBytes > this.#options.heldBytesMax) this.#shedLoad(heldBytes)
   }
 
   /** Clients that connected under the same settings mostly share what holds for them now. */

@@ -3,8 +3,8 @@ import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from
 import { OTHER_TENANTS } from '../../plugin/index.ts'
 import { ANSWER_BOUNDS, Traffic } from './traffic.ts'
 
-/** Tenants read at a time: about a millisecond. */
-const PORTION = 50
+/** Tenants read at a time: about 0.1 ms. */
+const PORTION = 8
 /** Ticks after which a tenant without a client leaves its name to others, where all are taken: ten minutes. */
 const QUIET_TICKS = 2_400
 
@@ -65,13 +65,15 @@ export class TenantTraffic implements MetricSource {
     return merged
   }
 
-  /** What connections hold is about to be counted anew. */
-  beginTick(): void {
+  /** What connections hold has been counted anew. */
+  endTick(): void {
     const isFull = this.#byTenant.size >= this.#tenantsMax
     // Whoever is asked for again shows that it is there.
     this.#lastTenant = null
     for (const [name, traffic] of this.#byTenant) {
-      traffic.heldBytes = traffic.inFlight = 0
+      traffic.heldBytes = traffic.countedBytes
+      traffic.inFlight = traffic.countedInFlight
+      traffic.countedBytes = traffic.countedInFlight = 0
       traffic.quietTicks = traffic.connections > 0 ? 0 : traffic.quietTicks + 1
       if (!isFull || traffic.quietTicks < QUIET_TICKS) continue
       this.#gone.add(traffic)
@@ -143,9 +145,11 @@ function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricL
   count(sink, 'flockmq_tenant_auth_failures_total', help, failures, labels)
 }
 
-function collectMessages(sink: MetricSink, traffic: Traffic, labels: MetricLabels): void {
+/** No spread that adds a label: Node 20 makes a hidden class for each such object, a megabyte of them a scrape. */
+function collectMessages(sink: MetricSink, traffic: Traffic, labels: { tenant: string }): void {
+  const { tenant } = labels
   for (let qos = 0; qos < 3; qos++) {
-    const ofQos = { ...labels, qos: String(qos) }
+    const ofQos = { tenant, qos: String(qos) }
     count(sink, 'flockmq_tenant_received_messages_total', 'PUBLISH packets of clients.', traffic.received[qos]!, ofQos)
     count(
       sink,
@@ -159,8 +163,8 @@ function collectMessages(sink: MetricSink, traffic: Traffic, labels: MetricLabel
   }
   const copies = 'Copies of messages, straight to live subscribers or into queues of persistent sessions.'
   const copyBytes = 'Bytes of these copies: packets, and payloads in queues.'
-  const live = { ...labels, to: 'subscribers' }
-  const queues = { ...labels, to: 'queues' }
+  const live = { tenant, to: 'subscribers' }
+  const queues = { tenant, to: 'queues' }
   count(sink, 'flockmq_tenant_fanout_messages_total', copies, total(traffic.sent) - traffic.sentStored, live)
   count(sink, 'flockmq_tenant_fanout_messages_total', copies, traffic.queued, queues)
   count(sink, 'flockmq_tenant_fanout_bytes_total', copyBytes, total(traffic.sentBytes) - traffic.sentStoredBytes, live)
@@ -186,9 +190,10 @@ function collectMessages(sink: MetricSink, traffic: Traffic, labels: MetricLabel
   )
 }
 
-function collectSubscriptions(sink: MetricSink, traffic: Traffic, labels: MetricLabels): void {
+function collectSubscriptions(sink: MetricSink, traffic: Traffic, labels: { tenant: string }): void {
+  const { tenant } = labels
   for (const [index, session] of ['transient', 'persistent'].entries()) {
-    const ofKind = { ...labels, session }
+    const ofKind = { tenant, session }
     count(
       sink,
       'flockmq_tenant_subscribes_total',

@@ -48,6 +48,9 @@ export class Traffic {
   /** As of the last tick of the front end. */
   heldBytes = 0
   inFlight = 0
+  /** The same, as far as the tick that is under way has come. */
+  countedBytes = 0
+  countedInFlight = 0
   /** Ticks without a client, and without anything that was counted otherwise. */
   quietTicks = 0
   /** From the PUBLISH of QoS 1 or 2 until it could be answered, in seconds. */

@@ -104,7 +104,7 @@ test('tenants that have gone leave their names to others, and stay in the sums',
   const traffic = new TenantTraffic(3)
   const of = (name: string) => traffic.of(name as TenantId)
   const ticks = (count: number) => {
-    for (let i = 0; i < count; i++) traffic.beginTick()
+    for (let i = 0; i < count; i++) traffic.endTick()
   }
   const figures = () => [
     traffic.sum(({ connects }) => connects),
