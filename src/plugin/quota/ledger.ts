@@ -31,6 +31,8 @@ const BEAT_MS = 250
 /** Limits that changed hold after this time, and the throttle plugin is asked again after a tenth of it. */
 const LOOK_MS = 1_000
 const ASK_MS = 100
+/** Tenants that are looked at in one tick, about 0.1 ms; more where all would not have their turn within a look's time. */
+const LOOK_SLICE = 64
 /** A node that lives and is not heard for this long may use its even share. */
 const SILENT_MS = 3_000
 /** The others are not told of what is less than one in so many parts of an even share: it is within {@link fairShare}'s reserve. */
@@ -59,6 +61,8 @@ export class Ledger {
   #nowMs = 0
   #beatAtMs = 0
   #lookAtMs = 0
+  /** Who is still to be looked at, how many were, and the time since the look before. */
+  #look: { rest: Iterator<TenantUse>; seen: number; elapsedMs: number } | null = null
   #askAtMs = 0
 
   constructor(options: LedgerOptions) {
@@ -130,7 +134,7 @@ export class Ledger {
       if (use.waits) this.#waiting.add(use)
     }
     this.#dripAtMs = nowMs
-    if (nowMs - this.#lookAtMs >= LOOK_MS) this.#look(nowMs)
+    this.#lookAtSome(nowMs)
     return beats
   }
 
@@ -149,7 +153,6 @@ export class Ledger {
   report(): Report {
     const report: Record<string, Lines> = {}
     for (const use of this.#uses.values()) {
-      if (use.unlimited) continue
       const lines = this.reportOf(use)
       if (Object.keys(lines).length > 0) report[use.tenant] = lines
     }
@@ -159,11 +162,11 @@ export class Ledger {
   reportOf(use: TenantUse): Lines {
     const lines: Lines = {}
     const nodes = this.#nodes
-    for (const name of TOTALS) {
+    for (const name of use.limitedTotals) {
       const total = use.totals[name]
       if (total.tell() * nodes * TOLD_PART > total.limit) lines[name] = total.own
     }
-    for (const name of RATES) {
+    for (const name of use.limitedRates) {
       const { limit, wanted } = use.rates[name]
       if (wanted * nodes * TOLD_PART > limit) lines[name] = Math.round(wanted * 100) / 100
     }
@@ -185,11 +188,10 @@ export class Ledger {
     const heardPart = (reports.length + 1) / this.#nodes
     const given = this.#others.length === 0 ? 1 : heardPart * OVERBOOKED
     for (const use of this.#uses.values()) {
-      if (use.unlimited) continue
+      if (use.limitedRates.length === 0) continue
       const lines = reports.map((report) => report[use.tenant])
-      for (const name of RATES) {
+      for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        if (rate.limit === Number.POSITIVE_INFINITY) continue
         // The others reckon with what they were told last: so does this node.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
@@ -198,30 +200,46 @@ export class Ledger {
     }
   }
 
-  #look(nowMs: number): void {
-    const elapsedMs = nowMs - this.#lookAtMs
-    this.#lookAtMs = nowMs
-    for (const [tenant, use] of this.#uses) {
-      const limits = this.#options.limitsOf(tenant)
-      if (limits !== use.limits) use.limit(limits, this.#nodes)
-      let quiet = use.held === 0
-      for (const name of TOTALS) {
-        const total = use.totals[name]
-        total.look()
-        quiet &&= total.own === 0
-        if (total.exceeded) this.#options.exceeded(tenant, name, total.limit)
-        total.exceeded = false
-      }
-      for (const name of RATES) {
-        const rate = use.rates[name]
-        rate.look(elapsedMs)
-        quiet &&= rate.perSecond === 0 && rate.waiting === 0
-        if (rate.exceeded) this.#options.exceeded(tenant, name, rate.limit)
-        rate.exceeded = false
-      }
-      use.idle = quiet ? use.idle + 1 : 0
-      if (use.idle > IDLE_MAX) this.#uses.delete(tenant)
+  #lookAtSome(nowMs: number): void {
+    if (this.#look === null) {
+      if (nowMs - this.#lookAtMs < LOOK_MS) return
+      this.#look = { rest: this.#uses.values(), seen: 0, elapsedMs: nowMs - this.#lookAtMs }
+      this.#lookAtMs = nowMs
     }
+    const look = this.#look
+    const part = (nowMs - this.#lookAtMs + 2 * TICK_MS) / LOOK_MS
+    const until = part >= 1 ? Number.POSITIVE_INFINITY : Math.max(look.seen + LOOK_SLICE, this.#uses.size * part)
+    for (; look.seen < until; look.seen++) {
+      const next = look.rest.next()
+      if (next.done) {
+        this.#look = null
+        return
+      }
+      this.#lookAt(next.value, look.elapsedMs)
+    }
+  }
+
+  #lookAt(use: TenantUse, elapsedMs: number): void {
+    const { tenant } = use
+    const limits = this.#options.limitsOf(tenant)
+    if (limits !== use.limits) use.limit(limits, this.#nodes)
+    let quiet = use.held === 0
+    for (const name of TOTALS) {
+      const total = use.totals[name]
+      total.look()
+      quiet &&= total.own === 0
+      if (total.exceeded) this.#options.exceeded(tenant, name, total.limit)
+      total.exceeded = false
+    }
+    for (const name of RATES) {
+      const rate = use.rates[name]
+      rate.look(elapsedMs)
+      quiet &&= rate.perSecond === 0 && rate.waiting === 0
+      if (rate.exceeded) this.#options.exceeded(tenant, name, rate.limit)
+      rate.exceeded = false
+    }
+    use.idle = quiet ? use.idle + 1 : 0
+    if (use.idle > IDLE_MAX) this.#uses.delete(tenant)
   }
 
   /** Nobody says when a node without clients dies: others lead its ranges then. */

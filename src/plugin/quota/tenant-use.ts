@@ -24,8 +24,9 @@ export class TenantUse {
   runMax = Number.POSITIVE_INFINITY
   /** The settings whose limits hold; whoever gives others, calls {@link limit}. */
   limits: QuotaLimits | null = null
-  /** None of them is set. */
-  unlimited = true
+  /** Those that have a limit: most tenants have one or two, and all tenants are gone through many times a second. */
+  limitedTotals: readonly TotalName[] = []
+  limitedRates: readonly RateName[] = []
   /** Looks in a row at which nothing had happened. */
   idle = 0
   /** In the order they came. */
@@ -107,8 +108,8 @@ export class TenantUse {
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )
-    this.unlimited =
-      this.#limited.length === 0 && TOTALS.every((name) => this.totals[name].limit === Number.POSITIVE_INFINITY)
+    this.limitedTotals = TOTALS.filter((name) => this.totals[name].limit < Number.POSITIVE_INFINITY)
+    this.limitedRates = RATES.filter((name) => this.rates[name].limit < Number.POSITIVE_INFINITY)
   }
 
   /** Somebody goes on as soon as there is room. */

@@ -14,7 +14,7 @@ test('tenants at their limits are counted by name up to a thousand, the others t
   for (let i = 0; i < 1_100; i++) {
     for (let connect = 0; connect < 5; connect++) quotas.of(tenant(`t${i}`)).rates.connectsPerSecond.take(1)
   }
-  clock.advance(1_500)
+  clock.advance(2_000)
   quotas.stop()
   const figures = figuresOf(quotas)
   expect(Object.keys(figures)).toHaveLength(1_001)
