@@ -1,10 +1,11 @@
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
-/** Reading for this long, messages come first. */
-const TURN_MS = 1
+/** Of a turn, reading takes as long as all else did, within these bounds: it is neither felt by few messages nor starved by many. */
+const SLICE_MS_MIN = 0.1
+const SLICE_MS_MAX = 2
 
-/** Reads the figures of a node's sources, a millisecond a turn: messages go on meanwhile. */
+/** Reads the figures of a node's sources, a slice a turn: messages go on meanwhile. */
 export class MetricReader {
   readonly #sources: readonly MetricSource[]
   readonly #log: Logger
@@ -17,13 +18,11 @@ export class MetricReader {
 
   /** A source that throws loses its own figures and no others. */
   async read(sink: MetricSink): Promise<void> {
-    let turnMs = performance.now()
+    let untilMs = performance.now() + SLICE_MS_MIN
     for (const source of this.#sources) {
       for (const portion of this.#portionsOf(source)) {
         this.#try(() => portion.collect(sink))
-        if (performance.now() - turnMs < TURN_MS) continue
-        await new Promise((resolve) => setImmediate(resolve))
-        turnMs = performance.now()
+        if (performance.now() >= untilMs) untilMs = await nextSlice()
       }
     }
     sink.counter('flockmq_metric_source_failures_total', 'Sources that threw when read.', this.#failures)
@@ -42,4 +41,12 @@ export class MetricReader {
       return undefined
     }
   }
+}
+
+/** Resolves in the next turn, with when the slice of that one ends. */
+async function nextSlice(): Promise<number> {
+  const leftMs = performance.now()
+  await new Promise((resolve) => setImmediate(resolve))
+  const nowMs = performance.now()
+  return nowMs + Math.min(SLICE_MS_MAX, Math.max(SLICE_MS_MIN, nowMs - leftMs))
 }

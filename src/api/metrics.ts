@@ -11,7 +11,7 @@ const TEXT_MAX = 1_024
  * are read when somebody asks, so that counting costs hot code one addition. Who asks while another scrape is under way
  * gets the same answer.
  *
- * A thousand tenants are 40,000 lines. They are written here, a millisecond a turn; prom-client, which would take
+ * A thousand tenants are 40,000 lines. They are written here, a slice a turn; prom-client, which would take
  * all of them in one, gives the figures of the process (bench/micro/scrape.ts).
  */
 export class Exposition {

@@ -5,8 +5,8 @@ import type { RetainStats } from '../../retain/index.ts'
 
 /** As many as have their traffic counted by name. */
 const TENANTS_MAX = 1_000
-/** Tenants read at a time: about a millisecond. */
-const PORTION = 200
+/** Tenants read at a time: about 0.1 ms. */
+const PORTION = 32
 
 /** What tenants have in the ranges of sessions that this node leads. */
 export function storedPortions(stored: StoredTenants, led?: ReadonlySet<string>): MetricSource[] {
