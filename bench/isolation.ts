@@ -1,126 +1,152 @@
 /** `isolation`: how long messages of one tenant take while another one is at its limits, or storms with connects. */
 import { once } from 'node:events'
+import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import type { Command } from 'commander'
-import { generatorCore, startPinned } from './brokers/child.ts'
+import { Argument, type Command } from 'commander'
+import { generatorCore, keepAwake, startPinned } from './brokers/child.ts'
 import { type Broker, startBroker } from './brokers/index.ts'
 import type { Stormed, StormOrder } from './generator/storm.ts'
-import { count, figure } from './report.ts'
+import { Probe } from './probe.ts'
+import { count, figure, table } from './report.ts'
 import { generate } from './run.ts'
-import { completeSpec, type Latency, type Target } from './spec.ts'
+import { completeSpec, type Latency } from './spec.ts'
 
 interface Load {
   seconds: number
   rounds: number
-  cold?: boolean
+  warmup: number
   /** Quotas of the noisy tenant. */
   messages: number
   connects: number
+  connections: number
+}
+
+/** Resolves when a window may begin, with what ends the noise and tells what the tenant got. */
+type Noise = (broker: Broker, tenant: string, load: Load) => Promise<() => Promise<string>>
+
+interface Round {
+  alone: Latency
+  beside: Latency
+  got: string
 }
 
 /** Clients of the noisy tenant that connect again as soon as they are refused. */
 const stormingClients = 500
 /** Before each window: the noisy clients have begun by then, and have used what their tenant had saved up. */
 const leadSeconds = 3
+/** The tenant that warms the broker up has so many times the rates: it takes the same ways, and more often. */
+const warmTimes = 20
 const goalRatio = 1.25
-const storm = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
+const stormProgram = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
+
+const noises = { flood, storm, crowd } satisfies Record<string, Noise>
+type Name = keyof typeof noises
 
 export function isolationCommand(program: Command): void {
-  const number = (text: string) => Number(text)
+  const names = Object.keys(noises) as Name[]
   program
     .command('isolation')
-    .description('latency of one tenant while another one floods or storms with connects, above its quotas')
-    .option('--seconds <n>', 'measured window of each run', number, 4)
-    .option('--rounds <n>', 'of each; the median counts', number, 5)
-    .option('--messages <n>', 'that the noisy tenant may publish a second', number, 10_000)
-    .option('--connects <n>', 'that it may make a second', number, 100)
-    .option('--cold', 'on a broker that has just started, and compiles its code on the same core meanwhile')
-    .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
+    .description('latency of one tenant while another one floods, storms with connects or holds many, at its quotas')
+    .addArgument(new Argument('[noises...]', 'what the other tenant does').choices(names).default(names))
+    .option('--seconds <n>', 'of each window; who waits to connect is refused after 8', Number, 8)
+    .option('--rounds <n>', 'of a window alone and one beside the noise; the median counts', Number, 9)
+    .option('--warmup <n>', 'rounds before, while the broker compiles its code on the same core', Number, 6)
+    .option('--messages <n>', 'that the noisy tenant may publish a second', Number, 10_000)
+    .option('--connects <n>', 'that it may make a second', Number, 100)
+    .option('--connections <n>', 'that it may have', Number, 15_000)
+    .action(async (chosen: Name[], load: Load) => {
+      const rows: string[][] = []
+      for (const name of chosen) rows.push(rowOf(name, await measure(name, load)))
+      const head = ['beside a', 'p50 ms', 'alone', 'p99 ms', 'alone', 'ratio', `goal ${goalRatio}`, 'the other tenant']
+      process.stdout.write(`${table(head, rows)}\n`)
+    })
 }
 
-async function measure(load: Load): Promise<string> {
+/** Windows take turns, as what the host itself does to a p99 changes from minute to minute. */
+async function measure(name: Name, load: Load): Promise<Round[]> {
   const set = [
-    `tenants.noisy.inboundMessagesPerSecondMax=${load.messages}`,
-    `tenants.noisy.connectsPerSecondMax=${load.connects}`,
+    ...rates('noisy', load, 1),
+    ...rates('warm', load, warmTimes),
+    `tenants.crowded.connectionsMax=${load.connections}`,
   ]
   const broker = await startBroker({
     ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set },
   })
+  const letSleep = keepAwake()
+  let probe: Probe | null = null
   try {
-    if (!load.cold) await warmUp(broker, load)
-    const found = { alone: [] as Latency[], flood: [] as Latency[], storm: [] as Latency[] }
-    let flooded = 0
-    let connects = ''
-    for (let round = 0; round < load.rounds; round++) {
-      found.alone.push(await quiet(broker, load))
-      const flood = generate(
-        broker,
-        completeSpec('pairs', { tenant: 'noisy', seconds: load.seconds + leadSeconds }),
-        () => {},
-        {
-          yields: true,
-        },
-      )
-      found.flood.push(await quiet(broker, load))
-      flooded = (await flood).receivedPerSecond
-      const endStorm = startStorm(broker.target, 'noisy')
-      found.storm.push(await quiet(broker, load))
-      connects = await endStorm()
+    probe = await Probe.start(broker.target)
+    const rounds: Round[] = []
+    for (let round = -load.warmup; round < load.rounds; round++) {
+      const alone = await probe.measure(load.seconds)
+      const end = await noises[name](broker, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
+      const beside = await probe.measure(load.seconds)
+      const got = await end()
+      const p99s = `p99 ${figure(beside.p99 / 1000)} ms, alone ${figure(alone.p99 / 1000)}`
+      process.stderr.write(`${name}, ${round < 0 ? 'warm-up' : `round ${round + 1}`}: ${p99s}\n`)
+      if (round >= 0) rounds.push({ alone, beside, got })
     }
-    const alone = median(found.alone)
-    return [
-      line('alone', found.alone, alone, ''),
-      line('beside a flood', found.flood, alone, `${count(flooded)} messages/s got through`),
-      line('beside a storm', found.storm, alone, connects),
-    ].join('\n')
+    return rounds
   } finally {
-    await broker.stop()
+    await probe?.stop()
+    await Promise.all([broker.stop(), letSleep()])
   }
 }
 
-/** A tenant without limits does for some seconds what the noisy one will do. */
-async function warmUp(broker: Broker, load: Load): Promise<void> {
-  await generate(broker, completeSpec('pairs', { tenant: 'warm', seconds: 2 }), () => {})
-  const endStorm = startStorm(broker.target, 'warm')
-  await quiet(broker, load)
-  await endStorm()
+function rates(tenant: string, { messages, connects }: Load, times: number): string[] {
+  return [
+    `tenants.${tenant}.inboundMessagesPerSecondMax=${messages * times}`,
+    `tenants.${tenant}.connectsPerSecondMax=${connects * times}`,
+  ]
 }
 
-/** Sleeps between messages, as all do that are not on the `one` node: the noisy clients have only what is left of its core. */
-async function quiet(broker: Broker, { seconds }: Load): Promise<Latency> {
-  const spec = completeSpec('latency', {
-    tenant: 'quiet',
-    connections: 10,
-    rate: 1_000,
-    seconds,
-    warmup: leadSeconds,
-    placing: 'spread',
-  })
-  return (await generate(broker, spec, () => {})).latency!
+/** Each round is compared with its own p99 alone. */
+function rowOf(name: Name, rounds: readonly Round[]): string[] {
+  const median = (of: (round: Round) => number) => rounds.map(of).sort((a, b) => a - b)[rounds.length >> 1]!
+  const ms = (key: 'p50' | 'p99') =>
+    (['beside', 'alone'] as const).map((window) => figure(median((round) => round[window][key]) / 1000))
+  const ratio = median(({ beside, alone }) => beside.p99 / alone.p99)
+  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), ratio <= goalRatio ? 'met' : 'missed', rounds.at(-1)!.got]
 }
 
-function median(found: readonly Latency[]): Latency {
-  return found.toSorted((a, b) => a.p99 - b.p99)[found.length >> 1]!
-}
-
-function line(what: string, rounds: readonly Latency[], alone: Latency, more: string): string {
-  const { p50, p99 } = median(rounds)
-  const each = rounds.map((round) => figure(round.p99 / 1000)).join(' ')
-  const ratio = p99 / alone.p99
-  const verdict =
-    what === 'alone' ? '' : `, ${figure(ratio)} of alone: ${ratio <= goalRatio ? 'met' : 'missed'}; ${more}`
-  return `${what.padEnd(14)} p50 ${figure(p50 / 1000)} ms, p99 ${figure(p99 / 1000)} ms (${each})${verdict}`
+async function flood(broker: Broker, tenant: string, { seconds }: Load) {
+  const spec = completeSpec('pairs', { tenant, warmup: leadSeconds, seconds })
+  const flooding = generate(broker, spec, () => {}, { yields: true })
+  await Promise.race([delay(leadSeconds * 1000), flooding])
+  return async () => `${count((await flooding).receivedPerSecond)} messages/s got through`
 }
 
 /** Clients that connect, and connect again, whatever they are told. */
-function startStorm(target: Target, tenant: string): () => Promise<string> {
-  const child = startPinned(generatorCore, process.execPath, [storm], { ipc: true, yields: true })
-  child.process.send({ target, username: `${tenant}/bench`, clients: stormingClients } satisfies StormOrder)
+async function storm({ target }: Broker, tenant: string) {
+  const end = await connect({ target, username: `${tenant}/bench`, clients: stormingClients, stay: false })
   return async () => {
-    const told = once(child.process, 'message')
-    child.process.send('end')
-    const [{ acceptedPerSecond, refusedPerSecond }] = (await told) as [Stormed]
-    await child.stop()
-    return `${count(acceptedPerSecond)} connects/s accepted, ${count(refusedPerSecond)} refused`
+    const { accepted, refused, seconds } = await end()
+    return `${count(accepted / seconds)} connects/s accepted, ${count(refused / seconds)} refused`
   }
+}
+
+/** Clients that stay, and say nothing. Their tenant has no rate, or they would take minutes to come. */
+async function crowd({ target }: Broker, _tenant: string, { connections }: Load) {
+  const end = await connect({ target, username: 'crowded/bench', clients: connections, stay: true })
+  return async () => {
+    const { accepted } = await end()
+    // Until the broker has seen them go.
+    await delay(leadSeconds * 1000)
+    return `${count(accepted)} connections`
+  }
+}
+
+async function connect(order: StormOrder): Promise<() => Promise<Stormed>> {
+  const child = startPinned(generatorCore, process.execPath, [stormProgram], { ipc: true, yields: true })
+  const ended = once(child.process, 'exit').then(() => null)
+  const ask = async (question: StormOrder | 'end') => {
+    const answered = once(child.process, 'message')
+    child.process.send(question, () => {})
+    const answer = await Promise.race([answered, ended])
+    if (answer === null) throw new Error(`The noisy clients stopped: ${child.output()}`)
+    return answer[0] as Stormed
+  }
+  await ask(order)
+  await delay(leadSeconds * 1000)
+  return () => ask('end').finally(() => child.stop())
 }

@@ -1,12 +1,15 @@
 /** `api-metrics`: scrapes of one node with many tenants, and what messages notice of them. */
 
+import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { connectAsync, type MqttClient } from 'mqtt'
+import { keepAwake } from '../brokers/child.ts'
 import { startBroker } from '../brokers/index.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { getPage } from '../http.ts'
+import { Probe } from '../probe.ts'
 import { count, figure, table } from '../report.ts'
-import type { Target } from '../spec.ts'
+import type { Latency, Target } from '../spec.ts'
 
 interface Load {
   tenants: number
@@ -19,15 +22,13 @@ interface Load {
 /** The longest that a scrape is to take, ms. */
 const goalMs = 200
 const underWay = 32
-/** Between two messages, ms. */
-const messageEveryMs = 2
 
 export function scrapeCommand(program: Command): void {
   program
     .command('api-metrics')
     .description('scrapes of a node with many tenants, and the latency of messages meanwhile')
     .option('--tenants <n>', 'each with a client that has published and received', Number, 1_000)
-    .option('--seconds <n>', 'without scrapes, and then with them', Number, 5)
+    .option('--seconds <n>', 'to warm up, without scrapes, and then with them', Number, 8)
     .option('--every <ms>', 'between two scrapes', Number, 250)
     .option('--set <key=value>', 'setting of FlockMQ, may be repeated', (value, all: string[]) => [...all, value], [])
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
@@ -38,22 +39,26 @@ async function measure(load: Load): Promise<string> {
     ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set: load.set },
   })
   const clients: MqttClient[] = []
+  const letSleep = keepAwake()
+  let probe: Probe | null = null
   try {
     await fill(broker.target, load.tenants, clients)
-    const calm = await deliver(clients[0]!, load.seconds)
-    const scrapes = new LatencyRecorder()
-    const busy = await deliver(clients[0]!, load.seconds, () => scrape(broker.target, scrapes), load.every)
+    probe = await Probe.start(broker.target)
+    await scrapeUntil(broker.target, load.every, probe.measure(load.seconds))
+    const calm = await probe.measure(load.seconds)
+    const busy = probe.measure(load.seconds)
+    const scrapes = await scrapeUntil(broker.target, load.every, busy)
     const text = String(await getPage(urlOf(broker.target)))
-    const { p50, p99, max } = scrapes.summary()!
-    const row = (name: string, latency: { p50: number; p99: number; max: number }) => {
+    const row = (name: string, latency: Latency) => {
       return [name, ...[latency.p50, latency.p99, latency.max].map((micros) => figure(micros / 1000))]
     }
-    const rows = [row('scrape', { p50, p99, max }), row('message, no scrapes', calm), row('message, scrapes', busy)]
-    const verdict = `${count(text.split('\n').length)} lines; a scrape within ${goalMs} ms: ${max <= goalMs * 1000 ? 'met' : 'missed'}`
+    const rows = [row('scrape', scrapes), row('message, no scrapes', calm), row('message, scrapes', await busy)]
+    const verdict = `${count(text.split('\n').length)} lines; a scrape within ${goalMs} ms: ${scrapes.max <= goalMs * 1000 ? 'met' : 'missed'}`
     return `${table(['ms', 'p50', 'p99', 'max'], rows)}\n${verdict}`
   } finally {
+    await probe?.stop()
     for (const client of clients) client.end(true)
-    await broker.stop()
+    await Promise.all([broker.stop(), letSleep()])
   }
 }
 
@@ -71,29 +76,16 @@ async function fill({ host, port }: Target, tenants: number, clients: MqttClient
   await Promise.all(Array.from({ length: underWay }, worker))
 }
 
-/** From publish to arrival of steady messages of one client; `scrape` is called `everyMs` apart meanwhile. */
-async function deliver(client: MqttClient, seconds: number, scrape?: () => Promise<void>, everyMs = 0) {
+/** Scrapes `every` ms apart until `until` has settled. */
+async function scrapeUntil(target: Target, every: number, until: Promise<unknown>): Promise<Latency> {
   const latency = new LatencyRecorder()
-  client.removeAllListeners('message')
-  client.on('message', (_topic, payload) => latency.record(payload.readUInt32LE(), clockMicros()))
-  const messages = setInterval(() => {
-    const stamp = Buffer.alloc(4)
-    stamp.writeUInt32LE(clockMicros())
-    client.publish('bench/steady', stamp)
-  }, messageEveryMs)
-  const untilMs = performance.now() + seconds * 1000
-  while (performance.now() < untilMs) {
-    await scrape?.()
-    await new Promise((resolve) => setTimeout(resolve, everyMs || seconds * 1000))
-  }
-  clearInterval(messages)
+  const ended = until.then(() => true)
+  do {
+    const sentAt = clockMicros()
+    await getPage(urlOf(target))
+    latency.record(sentAt, clockMicros())
+  } while (!(await Promise.race([ended, delay(every, false)])))
   return latency.summary()!
-}
-
-async function scrape(target: Target, latency: LatencyRecorder): Promise<void> {
-  const sentAt = clockMicros()
-  await getPage(urlOf(target))
-  latency.record(sentAt, clockMicros())
 }
 
 const urlOf = ({ host, apiPort }: Target) => `http://${host}:${apiPort}/metrics`

@@ -73,6 +73,16 @@ export function startPinned(
   return { process: child, pid: child.pid ?? 0, output: () => output, stop }
 }
 
+/**
+ * Keeps the two cores from halting, with loops that give way to everything else. A virtual core that has halted waits for its host
+ * when it is woken, which alone makes a p99 of several milliseconds. Without taskset nothing is done.
+ */
+export function keepAwake(): () => Promise<unknown> {
+  const loop = ['-c', `while kill -0 ${process.pid}; do :; done`]
+  const loops = pinned ? [brokerCore, generatorCore].map((core) => startPinned(core, 'sh', loop, { yields: true })) : []
+  return () => Promise.all(loops.map((child) => child.stop()))
+}
+
 /** A port that was free a moment ago. */
 export function freePort(): Promise<number> {
   return new Promise((resolve, reject) => {

@@ -1,0 +1,42 @@
+/**
+ * A quiet tenant: one message a millisecond from a publisher to a subscriber, whatever has arrived. A process of its own, which
+ * lives through all windows of a run and sleeps in between, so that it adds little to the times that it takes.
+ */
+import type { Target } from '../spec.ts'
+import { encodePublish } from './codec.ts'
+import { clockMicros, LatencyRecorder } from './latency.ts'
+import { Link } from './link.ts'
+
+const topic = 'probe'
+const latency = new LatencyRecorder()
+const packet = encodePublish({ version: 4, qos: 0, retain: false, topic, payload: Buffer.alloc(64) })
+
+class Publisher extends Link {
+  send(): void {
+    packet.writeUInt32LE(clockMicros(), packet.length - 4)
+    this.append(packet, 0, packet.length)
+    this.flush()
+  }
+}
+
+class Subscriber extends Link {
+  override onPublish(_head: number, _packetId: number, _payload: number, end: number): void {
+    latency.record(this.view.getUint32(end - 4, true), this.now)
+  }
+}
+
+process.once('disconnect', () => process.exit(1))
+process.once('message', async ({ host, port }: Target) => {
+  const options = { host, port, version: 4, username: 'quiet/bench' } as const
+  const publisher = new Publisher({ ...options, clientId: 'publisher' })
+  const subscriber = new Subscriber({ ...options, clientId: 'subscriber' })
+  await Promise.all([publisher.open(), subscriber.open()])
+  await subscriber.subscribe([topic], 0)
+  setInterval(() => publisher.send(), 1)
+  // Each question is answered with the latencies since the one before.
+  process.on('message', () => {
+    process.send!({ latency: latency.summary() })
+    latency.reset()
+  })
+  process.send!({ latency: null })
+})
