@@ -34,9 +34,13 @@ interface Round {
 const stormingClients = 500
 /** Before each window: the noisy clients have begun by then, and have used what their tenant had saved up. */
 const leadSeconds = 3
+/** After a crowd has come all at once, the broker collects and compiles for some seconds: that is not what holding it costs. */
+const settleSeconds = 15
 /** The tenant that warms the broker up has so many times the rates: it takes the same ways, and more often. */
 const warmTimes = 20
 const goalRatio = 1.25
+/** Between the quartiles of the p99 alone; beyond, a ratio says nothing. */
+const spreadMax = 1.5
 const stormProgram = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
 
 const noises = { flood, storm, crowd } satisfies Record<string, Noise>
@@ -102,11 +106,15 @@ function rates(tenant: string, { messages, connects }: Load, times: number): str
 
 /** Each round is compared with its own p99 alone. */
 function rowOf(name: Name, rounds: readonly Round[]): string[] {
-  const median = (of: (round: Round) => number) => rounds.map(of).sort((a, b) => a - b)[rounds.length >> 1]!
+  const quantile = (part: number, of: (round: Round) => number) =>
+    rounds.map(of).sort((a, b) => a - b)[Math.floor(rounds.length * part)]!
+  const median = (of: (round: Round) => number) => quantile(0.5, of)
   const ms = (key: 'p50' | 'p99') =>
     (['beside', 'alone'] as const).map((window) => figure(median((round) => round[window][key]) / 1000))
   const ratio = median(({ beside, alone }) => beside.p99 / alone.p99)
-  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), ratio <= goalRatio ? 'met' : 'missed', rounds.at(-1)!.got]
+  const spread = quantile(0.75, ({ alone }) => alone.p99) / quantile(0.25, ({ alone }) => alone.p99)
+  const verdict = spread > spreadMax ? 'host too noisy' : ratio <= goalRatio ? 'met' : 'missed'
+  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), verdict, rounds.at(-1)!.got]
 }
 
 async function flood(broker: Broker, tenant: string, { seconds }: Load) {
@@ -128,6 +136,7 @@ async function storm({ target }: Broker, tenant: string) {
 /** Clients that stay, and say nothing. Their tenant has no rate, or they would take minutes to come. */
 async function crowd({ target }: Broker, _tenant: string, { connections }: Load) {
   const end = await connect({ target, username: 'crowded/bench', clients: connections, stay: true })
+  await delay(settleSeconds * 1000)
   return async () => {
     const { accepted } = await end()
     // Until the broker has seen them go.

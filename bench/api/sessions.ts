@@ -1,6 +1,7 @@
 /** `api-sessions`: what operators ask over HTTP, of three nodes with very many sessions. */
 
 import type { Command } from 'commander'
+import { keepAwake } from '../brokers/child.ts'
 import { Flock } from '../cluster/flock.ts'
 import { disconnectPacket } from '../generator/codec.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
@@ -48,6 +49,7 @@ export function sessionsCommand(program: Command): void {
 
 async function measure(load: Load): Promise<string> {
   const flock = await Flock.start({ nodes: 3, set: load.set, nodeOptions: [] })
+  const letSleep = keepAwake()
   try {
     const began = performance.now()
     const sessions = await fill(flock, load)
@@ -62,7 +64,7 @@ async function measure(load: Load): Promise<string> {
   } finally {
     // Who is connected learns of the end by it.
     setOnLost(() => {})
-    await flock.stop()
+    await Promise.all([flock.stop(), letSleep()])
   }
 }
 
