@@ -309,7 +309,7 @@ export class Control implements Registered, ClaimedConnection {
   #authenticate(packet: Connect): void {
     const answer = this.#front.auth.authenticate(toAuthRequest(packet, this.#clientId, this.info))
     const done = (result: AuthResult) =>
-      this.#authenticated(result.result === 'accepted' ? { data: null, ...result } : result)
+      this.#authenticated(result.result === 'accepted' ? { ...result, data: null } : result)
     if (answer instanceof Promise) this.#blockFor(answer, done)
     else done(answer)
   }
