@@ -2,7 +2,7 @@
  * Things that come and go by the thousand, such as connections, in the order in which they came.
  *
  * A `Set` of them would do, but for its garbage: V8 keeps a long-lived table among the old objects, and leaves each table that it
- * outgrows there with its entries, until the next full collection. All that was ever in it is so copied twice and kept for
+ * outgrows there with its entries, until the next full collection. What was in it then is copied twice and kept for
  * minutes. Here the table holds a {@link Slot}, which is emptied (bench: `isolation`).
  */
 export class Roster<Item extends object> implements Iterable<Item> {
