@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, readdirSync, rmdirSync, statSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 
@@ -47,9 +47,13 @@ async function built(program: string, builder: readonly string[], sources: reado
     if (sources.some((folder) => isStale(program, folder)))
       execFileSync(process.execPath, builder, { stdio: 'inherit' })
   } finally {
-    rmdirSync(LOCK)
+    dropLock()
   }
   return program
+}
+
+function dropLock(): void {
+  rmSync(LOCK, { recursive: true, force: true })
 }
 
 function takeLock(): boolean {
@@ -57,8 +61,9 @@ function takeLock(): boolean {
     mkdirSync(LOCK)
     return true
   } catch {
-    // Left by a run that was killed.
-    if (Date.now() - modifiedMs(LOCK) > LOCK_MS_MAX) rmdirSync(LOCK)
+    // An old one was left by a run that was killed. One that is gone was given back just now, and may be another's already.
+    const takenMs = statSync(LOCK, { throwIfNoEntry: false })?.mtimeMs
+    if (takenMs !== undefined && Date.now() - takenMs > LOCK_MS_MAX) dropLock()
     return false
   }
 }
