@@ -288,15 +288,18 @@ test('the log is bounded although one family alone is written', async () => {
   const engine = await open(path)
   const bound = 4 * SMALL.memtableBytes
   let most = 0
-  for (let n = 0; n < 80; n++) {
-    await put(engine, n, 2 ** 20, false)
+  // Values far smaller than a memtable: else each fills one, and what waits for a flush is as large as the values are.
+  const size = 2 ** 17
+  for (let n = 0; n < (5 * bound) / size; n++) {
+    await put(engine, n, size, false)
     most = Math.max(
       most,
       logs(path).reduce((sum, log) => sum + (statSync(log, { throwIfNoEntry: false })?.size ?? 0), 0),
     )
   }
-  // What is written while a flush runs comes on top.
-  expect(most).toBeLessThan(1.5 * bound)
+  // On top come the least size of a memtable, to which small families are raised, and what is written until the flushes
+  // are through. However late they are, writes stop when the family's memtables are full.
+  expect(most).toBeLessThan(2 * bound)
   await engine.close()
 })
 
