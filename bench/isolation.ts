@@ -1,12 +1,13 @@
 /** `isolation`: how long messages of one tenant take while another one is at its limits, or storms with connects. */
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Argument, type Command } from 'commander'
-import { generatorCore, keepAwake, startPinned } from './brokers/child.ts'
-import { type Broker, startBroker } from './brokers/index.ts'
+import { freePort, generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
+import { type Broker, startBroker, temporaryFolder } from './brokers/index.ts'
 import type { Stormed, StormOrder } from './generator/storm.ts'
-import { Probe } from './probe.ts'
+import { latencyOf, Probe, type Second } from './probe.ts'
 import { count, figure, table } from './report.ts'
 import { generate } from './run.ts'
 import { completeSpec, type Latency } from './spec.ts'
@@ -22,11 +23,12 @@ interface Load {
 }
 
 /** Resolves when a window may begin, with what ends the noise and tells what the tenant got. */
-type Noise = (broker: Broker, tenant: string, load: Load) => Promise<() => Promise<string>>
+type Noise = (broker: Broker & { tlsPort: number }, tenant: string, load: Load) => Promise<() => Promise<string>>
 
-interface Round {
-  alone: Latency
-  beside: Latency
+interface Windows {
+  alone: Second[]
+  beside: Second[]
+  /** What the noisy tenant got in the last of them. */
   got: string
 }
 
@@ -39,11 +41,11 @@ const settleSeconds = 15
 /** The tenant that warms the broker up has so many times the rates: it takes the same ways, and more often. */
 const warmTimes = 20
 const goalRatio = 1.25
-/** Between the quartiles of the p99 alone; beyond, a ratio says nothing. */
-const spreadMax = 1.5
+/** Of the seconds. A host that takes from more of them takes from the others too, less than is counted. */
+const countedMin = 0.4
 const stormProgram = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
 
-const noises = { flood, storm, crowd } satisfies Record<string, Noise>
+const noises = { flood, storm: storm(false), crowd, 'tls-storm': storm(true) } satisfies Record<string, Noise>
 type Name = keyof typeof noises
 
 export function isolationCommand(program: Command): void {
@@ -53,44 +55,51 @@ export function isolationCommand(program: Command): void {
     .description('latency of one tenant while another one floods, storms with connects or holds many, at its quotas')
     .addArgument(new Argument('[noises...]', 'what the other tenant does').choices(names).default(names))
     .option('--seconds <n>', 'of each window; who waits to connect is refused after 8', Number, 8)
-    .option('--rounds <n>', 'of a window alone and one beside the noise; the median counts', Number, 9)
+    .option('--rounds <n>', 'of a window alone and one beside the noise', Number, 9)
     .option('--warmup <n>', 'rounds before, while the broker compiles its code on the same core', Number, 6)
     .option('--messages <n>', 'that the noisy tenant may publish a second', Number, 10_000)
     .option('--connects <n>', 'that it may make a second', Number, 100)
     .option('--connections <n>', 'that it may have', Number, 15_000)
     .action(async (chosen: Name[], load: Load) => {
+      if (!mayGoFirst)
+        process.stderr.write('Without root and taskset, other programs of this machine add to the times\n')
       const rows: string[][] = []
       for (const name of chosen) rows.push(rowOf(name, await measure(name, load)))
-      const head = ['beside a', 'p50 ms', 'alone', 'p99 ms', 'alone', 'ratio', `goal ${goalRatio}`, 'the other tenant']
+      const head = ['beside a', 'p50 ms', 'alone', 'p99 ms', 'alone', 'ratio', `goal ${goalRatio}`]
+      head.push('seconds', 'ratio of all', 'the other tenant')
       process.stdout.write(`${table(head, rows)}\n`)
     })
 }
 
 /** Windows take turns, as what the host itself does to a p99 changes from minute to minute. */
-async function measure(name: Name, load: Load): Promise<Round[]> {
+async function measure(name: Name, load: Load): Promise<Windows> {
+  const tlsPort = await freePort()
   const set = [
     ...rates('noisy', load, 1),
     ...rates('warm', load, warmTimes),
     `tenants.crowded.connectionsMax=${load.connections}`,
+    ...(name === 'tls-storm' ? tlsListener(tlsPort) : []),
   ]
   const broker = await startBroker({
-    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set },
+    ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set, first: true },
   })
   const letSleep = keepAwake()
   let probe: Probe | null = null
   try {
     probe = await Probe.start(broker.target)
-    const rounds: Round[] = []
+    const windows: Windows = { alone: [], beside: [], got: '' }
     for (let round = -load.warmup; round < load.rounds; round++) {
       const alone = await probe.measure(load.seconds)
-      const end = await noises[name](broker, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
+      const end = await noises[name]({ ...broker, tlsPort }, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
       const beside = await probe.measure(load.seconds)
-      const got = await end()
-      const p99s = `p99 ${figure(beside.p99 / 1000)} ms, alone ${figure(alone.p99 / 1000)}`
+      windows.got = await end()
+      const p99s = `p99 ${figure(latencyOf(beside)!.p99 / 1000)} ms, alone ${figure(latencyOf(alone)!.p99 / 1000)}`
       process.stderr.write(`${name}, ${round < 0 ? 'warm-up' : `round ${round + 1}`}: ${p99s}\n`)
-      if (round >= 0) rounds.push({ alone, beside, got })
+      if (round < 0) continue
+      windows.alone.push(...alone)
+      windows.beside.push(...beside)
     }
-    return rounds
+    return windows
   } finally {
     await probe?.stop()
     await Promise.all([broker.stop(), letSleep()])
@@ -104,17 +113,40 @@ function rates(tenant: string, { messages, connects }: Load, times: number): str
   ]
 }
 
-/** Each round is compared with its own p99 alone. */
-function rowOf(name: Name, rounds: readonly Round[]): string[] {
-  const quantile = (part: number, of: (round: Round) => number) =>
-    rounds.map(of).sort((a, b) => a - b)[Math.floor(rounds.length * part)]!
-  const median = (of: (round: Round) => number) => quantile(0.5, of)
-  const ms = (key: 'p50' | 'p99') =>
-    (['beside', 'alone'] as const).map((window) => figure(median((round) => round[window][key]) / 1000))
-  const ratio = median(({ beside, alone }) => beside.p99 / alone.p99)
-  const spread = quantile(0.75, ({ alone }) => alone.p99) / quantile(0.25, ({ alone }) => alone.p99)
-  const verdict = spread > spreadMax ? 'host too noisy' : ratio <= goalRatio ? 'met' : 'missed'
-  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), verdict, rounds.at(-1)!.got]
+/** With a key of P-256, made by openssl. */
+function tlsListener(port: number): string[] {
+  const folder = temporaryFolder('tls')
+  const [cert, key] = [`${folder}/cert.pem`, `${folder}/key.pem`]
+  const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost'.split(' ')
+  execFileSync('openssl', [...request, '-out', cert, '-keyout', key], { stdio: 'pipe' })
+  return ['type=tls', `port=${port}`, `tls.cert=${cert}`, `tls.key=${key}`].map((it) => `mqtt.listeners.secure.${it}`)
+}
+
+function rowOf(name: Name, { alone, beside, got }: Windows): string[] {
+  const { latencies, ratio, ratioOfAll, counted, verdict } = compare({ alone, beside })
+  const ms = (key: 'p50' | 'p99') => latencies.map((latency) => (latency === null ? '' : figure(latency[key] / 1000)))
+  const seconds = `${counted} of ${alone.length + beside.length}`
+  return [name, ...ms('p50'), ...ms('p99'), figure(ratio), verdict, seconds, figure(ratioOfAll), got]
+}
+
+/**
+ * The p99 of all messages beside the noise against that of all alone. Seconds of which the host of a virtual machine took
+ * something do not count, however good or bad they were.
+ */
+export function compare({ alone, beside }: Pick<Windows, 'alone' | 'beside'>) {
+  const whole = [beside, alone].map((seconds) => seconds.filter(({ stolen }) => !stolen))
+  const ratioOf = ([noisy, calm]: (Latency | null)[]) => (noisy?.p99 ?? Number.NaN) / (calm?.p99 ?? Number.NaN)
+  const latencies = whole.map(latencyOf)
+  const ratio = ratioOf(latencies)
+  const tells = whole[0]!.length >= beside.length * countedMin && whole[1]!.length >= alone.length * countedMin
+  const verdict = !tells ? 'host too noisy' : ratio <= goalRatio ? 'met' : 'missed'
+  return {
+    latencies,
+    ratio,
+    ratioOfAll: ratioOf([beside, alone].map(latencyOf)),
+    counted: whole.flat().length,
+    verdict,
+  }
 }
 
 async function flood(broker: Broker, tenant: string, { seconds }: Load) {
@@ -125,11 +157,14 @@ async function flood(broker: Broker, tenant: string, { seconds }: Load) {
 }
 
 /** Clients that connect, and connect again, whatever they are told. */
-async function storm({ target }: Broker, tenant: string) {
-  const end = await connect({ target, username: `${tenant}/bench`, clients: stormingClients, stay: false })
-  return async () => {
-    const { accepted, refused, seconds } = await end()
-    return `${count(accepted / seconds)} connects/s accepted, ${count(refused / seconds)} refused`
+function storm(tls: boolean): Noise {
+  return async (broker, tenant) => {
+    const target = tls ? { ...broker.target, port: broker.tlsPort } : broker.target
+    const end = await connect({ target, tls, username: `${tenant}/bench`, clients: stormingClients, stay: false })
+    return async () => {
+      const { accepted, refused, seconds } = await end()
+      return `${count(accepted / seconds)} connects/s accepted, ${count(refused / seconds)} refused`
+    }
   }
 }
 

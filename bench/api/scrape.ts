@@ -7,7 +7,7 @@ import { keepAwake } from '../brokers/child.ts'
 import { startBroker } from '../brokers/index.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { getPage } from '../http.ts'
-import { Probe } from '../probe.ts'
+import { latencyOf, Probe } from '../probe.ts'
 import { count, figure, table } from '../report.ts'
 import type { Latency, Target } from '../spec.ts'
 
@@ -37,6 +37,7 @@ export function scrapeCommand(program: Command): void {
 async function measure(load: Load): Promise<string> {
   const broker = await startBroker({
     ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set: load.set },
+    first: true,
   })
   const clients: MqttClient[] = []
   const letSleep = keepAwake()
@@ -45,8 +46,8 @@ async function measure(load: Load): Promise<string> {
     await fill(broker.target, load.tenants, clients)
     probe = await Probe.start(broker.target)
     await scrapeUntil(broker.target, load.every, probe.measure(load.seconds))
-    const calm = await probe.measure(load.seconds)
-    const busy = probe.measure(load.seconds)
+    const calm = latencyOf(await probe.measure(load.seconds))!
+    const busy = probe.measure(load.seconds).then((seconds) => latencyOf(seconds)!)
     const scrapes = await scrapeUntil(broker.target, load.every, busy)
     const text = String(await getPage(urlOf(broker.target)))
     const row = (name: string, latency: Latency) => {

@@ -1,5 +1,6 @@
 /** Child processes on a core of their own, and free ports for them. */
 import { type ChildProcess, type StdioOptions, spawn, spawnSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { availableParallelism } from 'node:os'
 
@@ -13,6 +14,8 @@ const alive = new Set<ChildProcess>()
 process.once('exit', () => {
   for (const child of alive) child.kill('SIGKILL')
 })
+const niceMin = -20
+export const mayGoFirst = pinned && process.getuid?.() === 0
 const outputBytesMax = 8192
 const stopTimeoutMs = 5000
 
@@ -29,6 +32,8 @@ export interface ChildOptions {
   ipc?: boolean
   /** Gets what others leave of its core. */
   yields?: boolean
+  /** Goes before the other programs of the machine, where this one may say so: as root. */
+  first?: boolean
 }
 
 /**
@@ -39,13 +44,16 @@ export function startPinned(
   core: number | null,
   command: string,
   args: readonly string[],
-  { ipc = false, yields = false }: ChildOptions = {},
+  { ipc = false, yields = false, first = false }: ChildOptions = {},
 ): Child {
   const pin = pinned && core !== null ? ['taskset', '-c', String(core)] : []
   // One that is only nice finishes its slice of time before one that wakes up may run.
   if (yields) pin.push(...(pinned ? ['chrt', '--idle', '0'] : ['nice', '-n', '19']))
+  const isFirst = first && mayGoFirst
+  if (isFirst) pin.push('nice', '-n', String(niceMin))
   const stdio: StdioOptions = ipc ? ['ignore', 'pipe', 'pipe', 'ipc'] : ['ignore', 'pipe', 'pipe']
-  const child = spawn('sh', ['-c', raiseFiles, 'sh', ...pin, command, ...args], { stdio })
+  const child = spawn('sh', ['-c', raiseFiles, 'sh', ...pin, command, ...args], { stdio, detached: isFirst })
+  if (isFirst) raiseSession(child.pid)
   alive.add(child)
   let output = ''
   const keep = (data: Buffer) => {
@@ -71,6 +79,15 @@ export function startPinned(
     clearTimeout(timer)
   }
   return { process: child, pid: child.pid ?? 0, output: () => output, stop }
+}
+
+/** Linux may share a core between sessions first, and only then between their processes: see sched(7), "autogroup". */
+function raiseSession(pid: number | undefined): void {
+  try {
+    writeFileSync(`/proc/${pid}/autogroup`, String(niceMin))
+  } catch {
+    // This kernel does not: being nice says it all.
+  }
 }
 
 /**

@@ -23,10 +23,13 @@ export interface BrokerOptions {
   mosquittoConf: string[]
   /** FlockMQ on all cores, not on one. Default false. */
   allCores?: boolean
+  /** FlockMQ goes before the other programs of the machine. Default false. */
+  first?: boolean
 }
 
 export interface Launch {
   allCores: boolean
+  first: boolean
   port: number
   folder: string
   set: string[]
@@ -85,9 +88,8 @@ export async function launch(options: BrokerOptions, kept?: string): Promise<Run
   }
   const folder = kept ?? temporaryFolder(options.name)
   const port = await freePort()
-  const { child, apiPort } = await launcher({
-    ...{ port, folder, allCores: options.allCores ?? false, set: options.set, mosquittoConf: options.mosquittoConf },
-  })
+  const { allCores = false, first = false, set, mosquittoConf } = options
+  const { child, apiPort } = await launcher({ port, folder, allCores, first, set, mosquittoConf })
   const stop = async () => {
     await child.stop()
     if (kept === undefined) removeFolder(folder)

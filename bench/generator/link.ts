@@ -6,7 +6,8 @@
  * Output of one turn of one link is collected in the slab and written at once; a slab is free again as soon as
  * the socket has taken all of it, which it nearly always does in the call itself.
  */
-import { connect, type Socket } from 'node:net'
+import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
+import { connect as connectTls } from 'node:tls'
 import type { Version } from '../spec.ts'
 import {
   CONNACK,
@@ -46,6 +47,8 @@ export interface LinkOptions {
   username?: string
   /** Source address, to have more than 28,000 ports on loopback. */
   localAddress?: string
+  /** Whatever certificate the broker shows. Default false. */
+  tls?: boolean
 }
 
 /** Called when a connection ends that nobody has closed. */
@@ -54,6 +57,10 @@ let onLost: (error: Error) => void = (error) => {
 }
 export function setOnLost(handler: (error: Error) => void): void {
   onLost = handler
+}
+
+function connectSecure(options: TcpNetConnectOpts): Socket {
+  return connectTls({ ...options, rejectUnauthorized: false }).setNoDelay()
 }
 
 interface Waiting {
@@ -98,7 +105,7 @@ export class Link implements Received {
     } = { ...this.options, ...overrides }
     this.#closing = false
     this.#carry = undefined
-    const socket = connect({
+    const socket = (rest.tls === true ? connectSecure : connect)({
       host,
       port,
       noDelay: true,

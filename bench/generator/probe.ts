@@ -4,11 +4,11 @@
  */
 import type { Target } from '../spec.ts'
 import { encodePublish } from './codec.ts'
-import { clockMicros, LatencyRecorder } from './latency.ts'
+import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 
 const topic = 'probe'
-const latency = new LatencyRecorder()
+let micros: number[] = []
 const packet = encodePublish({ version: 4, qos: 0, retain: false, topic, payload: Buffer.alloc(64) })
 
 class Publisher extends Link {
@@ -21,7 +21,7 @@ class Publisher extends Link {
 
 class Subscriber extends Link {
   override onPublish(_head: number, _packetId: number, _payload: number, end: number): void {
-    latency.record(this.view.getUint32(end - 4, true), this.now)
+    micros.push((this.now - this.view.getUint32(end - 4, true)) | 0)
   }
 }
 
@@ -35,8 +35,8 @@ process.once('message', async ({ host, port }: Target) => {
   setInterval(() => publisher.send(), 1)
   // Each question is answered with the latencies since the one before.
   process.on('message', () => {
-    process.send!({ latency: latency.summary() })
-    latency.reset()
+    process.send!(micros)
+    micros = []
   })
-  process.send!({ latency: null })
+  process.send!([])
 })
