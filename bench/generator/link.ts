@@ -7,7 +7,7 @@
  * the socket has taken all of it, which it nearly always does in the call itself.
  */
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
-import { connect as connectTls } from 'node:tls'
+import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
 import type { Version } from '../spec.ts'
 import {
   CONNACK,
@@ -59,8 +59,12 @@ export function setOnLost(handler: (error: Error) => void): void {
   onLost = handler
 }
 
+let secureContext: SecureContext | undefined
+
+/** With the key exchange that most clients offer first, whatever this system prefers. */
 function connectSecure(options: TcpNetConnectOpts): Socket {
-  return connectTls({ ...options, rejectUnauthorized: false }).setNoDelay()
+  secureContext ??= createSecureContext({ ecdhCurve: 'X25519:P-256' })
+  return connectTls({ ...options, secureContext, rejectUnauthorized: false }).setNoDelay()
 }
 
 interface Waiting {
