@@ -7,6 +7,7 @@ import { run } from '../../src/node/cli/index.ts'
 import { Authority, temporaryFolder } from '../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../plugin/helpers.ts'
 import { startBroker } from '../support/broker.ts'
+import { CURVES, groupsServed } from '../support/tls-groups.ts'
 import { openTestApi, token } from './helpers.ts'
 
 const authority = new Authority()
@@ -35,11 +36,14 @@ test('with a certificate it is HTTPS, and a changed certificate is used without 
       asked.on('error', reject)
     })
   expect(await nameServed()).toBe('old')
+  const port = Number(new URL(api.address).port)
+  expect(await groupsServed(port)).toEqual(CURVES)
   use('new')
   await vi.waitFor(async () => {
     clock.advance(10_000)
     expect(await nameServed()).toBe('new')
   })
+  expect(await groupsServed(port)).toEqual(CURVES)
   await api.stop()
   expect(clock.pending).toBe(0)
 })

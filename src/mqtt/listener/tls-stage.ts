@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
+import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
 import type { ListenerContext, ListenerOptions } from './contract.ts'
@@ -136,5 +137,5 @@ function keyOf(socket: Socket): string {
 }
 
 function secureOptions({ cert, key, ca }: Credentials) {
-  return { cert, key, ...(ca === null ? {} : { ca }), minVersion: 'TLSv1.2' as const }
+  return { cert, key, ...(ca === null ? {} : { ca }), ...tlsPolicy(process.versions.openssl) }
 }

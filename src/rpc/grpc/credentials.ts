@@ -1,5 +1,6 @@
 import type { TlsOptions as ListenerOptions } from 'node:tls'
 import { ChannelCredentials } from '@grpc/grpc-js'
+import { tlsPolicy } from '../../base/tls-policy.ts'
 
 /** PEM. The cluster has a certificate authority of its own: whoever has a certificate of it belongs to the cluster. */
 export interface TlsOptions {
@@ -17,7 +18,7 @@ export function listenerTls(tls: TlsOptions): ListenerOptions {
     key: tls.key,
     requestCert: true,
     rejectUnauthorized: true,
-    minVersion: 'TLSv1.2',
+    ...tlsPolicy(process.versions.openssl),
     handshakeTimeout: HANDSHAKE_MS_MAX,
     ALPNProtocols: ['h2'],
   }

@@ -5,6 +5,7 @@ import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
+import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryFolder, until } from './harness.ts'
 
 const authority = new Authority()
@@ -58,6 +59,13 @@ describe('tls', () => {
     await until(() => client.closed && seen[0]!.closed === null)
     expect(client.received).toBe('world!')
     expect(listener.counters).toMatchObject({ open: 0, handshaking: 0, tlsFailed: 0 })
+  })
+
+  test('keys are exchanged on curves, never in the fields that cost a hundred times as much', async () => {
+    const { listener } = await open({ type: 'tls', tls: SERVER })
+    expect(await groupsServed(listener.port)).toEqual(CURVES)
+    await listener.reloadCertificates()
+    expect(await groupsServed(listener.port)).toEqual(CURVES)
   })
 
   test('a client without ALPN is let in, one that offers something else is not, nor TLS 1.1', async () => {

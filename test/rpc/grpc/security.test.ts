@@ -7,6 +7,7 @@ import type { HostId } from '../../../src/base/ids.ts'
 import type { MetricSource } from '../../../src/base/metrics.ts'
 import type { TlsOptions } from '../../../src/rpc/grpc/credentials.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
+import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { Forwarder, introduce, messages, startNode, stopAll, type TestNode, until } from '../rig.ts'
 
 afterEach(stopAll)
@@ -103,6 +104,11 @@ describe('mTLS', () => {
   test('what is no certificate stops the start', async () => {
     const tls = { ...options(authority, 'z'), key: Buffer.from('no key') }
     await expect(startNode('a', { tls })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+  })
+
+  test('a stranger cannot choose a key exchange that holds the node up', async () => {
+    const { port } = await startNode('a', { tls: options(authority, 'a') })
+    expect(await groupsServed(port)).toEqual(CURVES)
   })
 
   test('certificates of the cluster are let in', async () => {

@@ -1,0 +1,12 @@
+import { expect, test } from 'vitest'
+import { tlsPolicy } from '../../src/base/tls-policy.ts'
+
+test.each([
+  ['3.0.15+quic', false],
+  ['3.4.1', false],
+  ['3.5.0', true],
+  ['3.10.0', true],
+  ['4.0.0', true],
+])('OpenSSL %s is asked for the hybrid exchange: %s', (version, asked) => {
+  expect(tlsPolicy(version).ecdhCurve.includes('MLKEM')).toBe(asked)
+})
