@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
+import { Fifo } from '../../base/fifo.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
@@ -8,10 +9,12 @@ import type { ListenerContext, ListenerOptions } from './contract.ts'
 import { fail, type Handshake } from './handshake.ts'
 
 /**
- * Handshakes begun in one turn of the event loop. Each costs about a millisecond of this thread, so that a reconnect
- * of everybody at once does not stop the traffic of those who are there.
+ * A handshake costs this thread a millisecond or some, and messages wait for all that were begun together: so a turn of the event
+ * loop begins one, and one more for each of these that the turn before took. They must be more than the dearest handshake takes,
+ * or handshakes alone would keep turns long (bench: `isolation tls-storm`).
  */
-const STARTS_PER_TURN = 4
+const MS_PER_START = 8
+const STARTS_MAX = 4
 /**
  * How long a handshake may keep others waiting: one that takes longer waits for its client, and costs next to nothing.
  * Else as many silent clients as there may be handshakes would keep everybody out.
@@ -34,8 +37,10 @@ export class TlsStage {
   readonly #running = new Map<string, Handshake>()
   /** Those of them that others wait for. */
   readonly #places = new Set<Handshake>()
-  #waiting: Handshake[] = []
-  #startedInTurn = 0
+  /** For a place. */
+  readonly #waiting = new Fifo<Handshake>()
+  /** Their first bytes are here, and they wait for their turn. */
+  readonly #spoken = new Fifo<Handshake>()
   #turnEnds = false
 
   constructor(options: ListenerOptions, context: ListenerContext, credentials: Credentials, next: Next) {
@@ -67,34 +72,43 @@ export class TlsStage {
   }
 
   #pump(): void {
-    while (this.#waiting.length > 0 && this.#places.size < this.#handshakesMax) {
-      if (this.#startedInTurn === STARTS_PER_TURN) return
+    const max = this.#handshakesMax
+    while (this.#waiting.length > 0 && this.#places.size < max && this.#spoken.length < max) {
       const handshake = this.#waiting.shift()!
-      if (handshake.socket.destroyed) continue
-      this.#startedInTurn++
-      this.#awaitTurn()
-      this.#begin(handshake)
+      if (!handshake.socket.destroyed) this.#givePlace(handshake)
     }
   }
 
-  #awaitTurn(): void {
-    if (this.#turnEnds) return
-    this.#turnEnds = true
-    setImmediate(() => {
-      this.#turnEnds = false
-      this.#startedInTurn = 0
-      this.#pump()
-    })
-  }
-
-  #begin(handshake: Handshake): void {
+  /** The work comes with the client's hello: handshakes that were begun one by one before it would still compute all at once. */
+  #givePlace(handshake: Handshake): void {
     const { socket } = handshake
     const key = keyOf(socket)
     this.#running.set(key, handshake)
     this.#places.add(handshake)
     this.#clock.after(PLACE_MS, () => this.#giveWay(handshake))
     socket.once('close', () => this.#release(key, handshake))
-    this.#server.emit('connection', socket)
+    socket.once('readable', () => {
+      if (socket.readableLength === 0) return fail(handshake, 'handshakeAborted')
+      this.#spoken.push(handshake)
+      if (!this.#turnEnds) this.#begin(1)
+    })
+  }
+
+  #begin(count: number): void {
+    const sinceMs = this.#clock.monotonic()
+    this.#turnEnds = true
+    setImmediate(() => {
+      this.#turnEnds = false
+      if (this.#spoken.length === 0) return
+      this.#begin(Math.min(STARTS_MAX, 1 + Math.floor((this.#clock.monotonic() - sinceMs) / MS_PER_START)))
+    })
+    for (let left = count; left > 0 && this.#spoken.length > 0; ) {
+      const { socket } = this.#spoken.shift()!
+      if (socket.destroyed) continue
+      left--
+      this.#server.emit('connection', socket)
+    }
+    this.#pump()
   }
 
   #release(key: string, handshake: Handshake): void {

@@ -1,10 +1,11 @@
 import { X509Certificate } from 'node:crypto'
 import { copyFileSync, readFileSync, renameSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
-import { afterAll, describe, expect, test } from 'vitest'
+import { type ConnectionOptions, connect, Server, type TLSSocket } from 'node:tls'
+import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryFolder, until } from './harness.ts'
 
@@ -201,6 +202,38 @@ describe('tls', () => {
     const clients = Array.from({ length: 40 }, () => new TlsClient(listener.port))
     await until(() => seen.length === 40 && clients.every((client) => client.secure))
     expect(listener.counters.handshaking).toBe(0)
+  })
+
+  test.each([
+    [7, 1],
+    [16, 3],
+    [100, 4],
+  ])('hellos that come all at once are computed turn by turn: after %i ms, %i', async (turnMs, most) => {
+    const clock = new ManualClock()
+    const { listener } = await open({ type: 'tls', tls: SERVER }, { clock })
+    const given = vi.spyOn(Server.prototype, 'emit')
+    onTestFinished(() => given.mockRestore())
+    const begun = () => given.mock.calls.filter(([event]) => String(event) === 'connection').length
+    const silent = Array.from({ length: 12 }, () => dial(listener))
+    await until(() => listener.counters.handshaking === 12)
+    expect(begun()).toBe(0)
+    for (const { socket } of silent) socket.write(Buffer.of(0x16))
+    const byTurn: number[] = []
+    for (let before = 0; before < 12; before = begun()) {
+      clock.nowMs += turnMs
+      await new Promise(setImmediate)
+      byTurn.push(begun() - before)
+    }
+    // This test's turn ends before the listener's: the first handshake and the next ones may be in one.
+    expect(Math.max(...byTurn.filter((count) => count > 0).slice(1))).toBe(most)
+  })
+
+  test('who leaves before its hello, or right behind it, leaves nothing', async () => {
+    const { listener } = await open({ type: 'tls', tls: SERVER }, { clock: new ManualClock() })
+    dial(listener).socket.end()
+    dial(listener).socket.end(Buffer.of(0x16))
+    await until(() => listener.counters.handshakeAborted === 2)
+    expect(listener.counters).toMatchObject({ handshaking: 0, open: 0 })
   })
 
   test('PROXY header before the handshake, in the same segment as its first bytes', async () => {
