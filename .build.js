@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { build } from 'rolldown'
+import { Visitor } from 'rolldown/utils'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
 /** They look for their binaries beside themselves. */
@@ -17,6 +18,7 @@ const { output } = await build({
   input: { main: 'src/main.ts', ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },
   platform: 'node',
   external: [...WITH_BINARIES, ...UNUSED],
+  plugins: [{ name: 'shared-shapes', transform: { filter: { id: /\.ts$/ }, handler: shareShapes } }],
   output: {
     dir: 'build',
     // V8 keeps and reads such text as one byte a character.
@@ -29,6 +31,21 @@ const { output } = await build({
 })
 chmodSync('build/main.js', 0o755)
 writeFileSync('build/build-id', `${idOf(output)}\n`)
+
+/**
+ * Node 20 gives each `{ ...old, added }` a hidden class of its own: 1.7 µs instead of 0.1, garbage that only a full collection
+ * takes, and slow code wherever the object is read. With anything before the spread it does not, so the prototype that the object
+ * has anyway is put there. No line moves. It can go when Node 22 is the oldest.
+ */
+function shareShapes(code) {
+  const starts = []
+  const ObjectExpression = ({ properties: [first, second] }) => {
+    if (first?.type === 'SpreadElement' && second !== undefined) starts.push(first.start)
+  }
+  new Visitor({ ObjectExpression }).visit(this.parse(code, { lang: 'ts' }))
+  const pieces = [0, ...starts.sort((a, b) => a - b)].map((start, i, all) => code.slice(start, all[i + 1]))
+  return { code: pieces.join('__proto__: Object.prototype, '), map: null }
+}
 
 /** The same for the same program, whoever builds it. */
 function idOf(files) {
