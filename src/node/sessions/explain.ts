@@ -21,6 +21,12 @@ export interface ExplainOptions {
   heard(): readonly HeardRange[]
 }
 
+/** What all receivers of one explanation share. */
+interface Look {
+  tenant: TenantId
+  ranges: readonly HeardRange[]
+}
+
 /** Where a queue is. */
 interface Queue {
   queuedMessages: number | null
@@ -86,6 +92,7 @@ export class Explain {
     const { names, everywhere } = this.#options
     const complete = dist.isSure(tenant)
     const { nodes, inboxes, groups, plugins } = dist.match(tenant, topic)
+    const ranges = this.#options.heard()
     const silent: SilentNode[] = []
     let more = 0
     const some = <Item>(items: readonly Item[]) => {
@@ -94,8 +101,8 @@ export class Explain {
     }
     const receivers = await Promise.all([
       ...nodes.map(({ node, filters }) => this.#clients(tenant, { node, filters: some(filters) }, silent)),
-      ...some(inboxes).map(({ inbox, subscriptions }) => this.#session(tenant, inbox, some(subscriptions))),
-      ...some(groups).map((group) => this.#group(tenant, group)),
+      ...some(inboxes).map(({ inbox, subscriptions }) => this.#session({ tenant, ranges }, inbox, some(subscriptions))),
+      ...some(groups).map((group) => this.#group({ tenant, ranges }, group)),
       ...some(plugins).map(({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter })),
     ])
     return { topic, node: names.of(everywhere.self), complete, receivers: receivers.flat(), more, silent }
@@ -125,17 +132,19 @@ export class Explain {
     })
   }
 
-  async #session(tenant: TenantId, client: InboxId, subscriptions: MatchedInbox['subscriptions']): Promise<Receiver[]> {
+  async #session(look: Look, client: InboxId, subscriptions: MatchedInbox['subscriptions']): Promise<Receiver[]> {
+    const { tenant } = look
     const { inbox, names } = this.#options
     const head = await inbox.head({ tenant, inbox: client }, HEAD_MS).catch(() => null)
     const { queuedMessages = null, queuedBytes = null, node = null } = head ?? {}
-    const queue = { ...this.#placeOf(tenant, client), queuedMessages, queuedBytes }
+    const queue = { ...this.#placeOf(look, client), queuedMessages, queuedBytes }
     return subscriptions.map(({ filter, qos }) => {
       return { kind: 'session', filter, qos, client, node: node === null ? null : names.of(node), ...queue }
     })
   }
 
-  async #group(tenant: TenantId, { group, filter, ordered, members }: MatchedGroup): Promise<Receiver> {
+  async #group(look: Look, { group, filter, ordered, members }: MatchedGroup): Promise<Receiver> {
+    const { tenant } = look
     const { inbox, names } = this.#options
     const parts = members.map((member): GroupPart => {
       return member.kind === 'node'
@@ -147,12 +156,12 @@ export class Explain {
     const name = groupInbox({ tenant, group, filter, ordered })
     const queued = await inbox.queued({ tenant, inbox: name }, HEAD_MS).catch(() => null)
     const { messages: queuedMessages = null, bytes: queuedBytes = null } = queued ?? {}
-    return { ...receiver, ...this.#placeOf(tenant, name), queuedMessages, queuedBytes }
+    return { ...receiver, ...this.#placeOf(look, name), queuedMessages, queuedBytes }
   }
 
-  #placeOf(tenant: TenantId, inbox: InboxId): Pick<Queue, 'range' | 'leader'> {
+  #placeOf({ tenant, ranges }: Look, inbox: InboxId): Pick<Queue, 'range' | 'leader'> {
     const key = inboxStart(tenant, inbox)
-    const found = this.#options.heard().find(({ descriptor }) => within(key, descriptor))
+    const found = ranges.find(({ descriptor }) => within(key, descriptor))
     if (found === undefined) return { range: null, leader: null }
     return { range: found.descriptor.id, leader: this.#options.names.of(found.leader) }
   }
