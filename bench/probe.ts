@@ -7,6 +7,8 @@ import { LatencyRecorder } from './generator/latency.ts'
 import type { Latency, Target } from './spec.ts'
 
 const program = fileURLToPath(new URL('./generator/probe.js', import.meta.url))
+/** It collects its garbage every ten seconds, not every second. */
+const flags = ['--min-semi-space-size=16']
 const statPath = '/proc/stat'
 /** In a core's line of that file, see proc_stat(5). */
 const stealColumn = 8
@@ -20,7 +22,7 @@ export interface Second {
 
 /** Steady messages of a tenant that does nothing else: what it notices of whatever the broker does meanwhile. */
 export class Probe {
-  readonly #child: Child = startPinned(generatorCore, process.execPath, [program], { ipc: true, first: true })
+  readonly #child: Child = startPinned(generatorCore, process.execPath, [...flags, program], { ipc: true, first: true })
   readonly #ended = once(this.#child.process, 'exit').then(() => null)
 
   static async start(target: Target): Promise<Probe> {
@@ -31,16 +33,15 @@ export class Probe {
 
   /** Throws where no message arrives. */
   async measure(count: number): Promise<Second[]> {
-    const seconds: Second[] = []
     await this.#ask('begin')
-    let stolen = stolenTicks()
-    while (seconds.length < count) {
-      await delay(1000)
-      const micros = await this.#ask('next')
-      const before = stolen
-      stolen = stolenTicks()
-      seconds.push({ micros, stolen: stolen > before })
+    const beganMs = performance.now()
+    const ticks = [stolenTicks()]
+    while (ticks.length <= count) {
+      await delay(Math.max(0, beganMs + ticks.length * 1000 - performance.now()))
+      ticks.push(stolenTicks())
     }
+    const arrived = await this.#ask('end')
+    const seconds = ticks.slice(1).map((after, i) => ({ micros: arrived[i] ?? [], stolen: after > ticks[i]! }))
     if (latencyOf(seconds) === null) throw new Error(`No message of the probe arrived in ${count} s`)
     return seconds
   }
@@ -49,12 +50,12 @@ export class Probe {
     return this.#child.stop()
   }
 
-  async #ask(question: Target | string): Promise<number[]> {
+  async #ask(question: Target | string): Promise<number[][]> {
     const answered = once(this.#child.process, 'message')
     this.#child.process.send(question, () => {})
     const answer = await Promise.race([answered, this.#ended])
     if (answer === null) throw new Error(`The probe stopped: ${this.#child.output()}`)
-    return answer[0] as number[]
+    return answer[0] as number[][]
   }
 }
 

@@ -8,7 +8,9 @@ import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 
 const topic = 'probe'
-let micros: number[] = []
+/** Since the last question, by the second in which they arrived. */
+let seconds: number[][] = []
+let askedMs = performance.now()
 const packet = encodePublish({ version: 4, qos: 0, retain: false, topic, payload: Buffer.alloc(64) })
 
 class Publisher extends Link {
@@ -21,6 +23,7 @@ class Publisher extends Link {
 
 class Subscriber extends Link {
   override onPublish(_head: number, _packetId: number, _payload: number, end: number): void {
+    const micros = (seconds[Math.floor((performance.now() - askedMs) / 1000)] ??= [])
     micros.push((this.now - this.view.getUint32(end - 4, true)) | 0)
   }
 }
@@ -35,8 +38,9 @@ process.once('message', async ({ host, port }: Target) => {
   setInterval(() => publisher.send(), 1)
   // Each question is answered with the latencies since the one before.
   process.on('message', () => {
-    process.send!(micros)
-    micros = []
+    process.send!(Array.from(seconds, (micros) => micros ?? []))
+    seconds = []
+    askedMs = performance.now()
   })
   process.send!([])
 })
