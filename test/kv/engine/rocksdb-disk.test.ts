@@ -285,21 +285,22 @@ describe('a large deleteRange', () => {
 
 test('the log is bounded although one family alone is written', async () => {
   const path = newFolder(MEMORY)
-  const engine = await open(path)
-  const bound = 4 * SMALL.memtableBytes
+  // With less, the memtables of small families are raised to their least size, and the bound of the log with them.
+  const memtableBytes = 2 ** 23
+  const engine = await RocksEngine.open({ path, tuning: { ...SMALL, memtableBytes } })
+  const bound = 4 * memtableBytes
   let most = 0
   // Values far smaller than a memtable: else each fills one, and what waits for a flush is as large as the values are.
   const size = 2 ** 17
-  for (let n = 0; n < (5 * bound) / size; n++) {
+  for (let n = 0; n < (2.5 * bound) / size; n++) {
     await put(engine, n, size, false)
     most = Math.max(
       most,
       logs(path).reduce((sum, log) => sum + (statSync(log, { throwIfNoEntry: false })?.size ?? 0), 0),
     )
   }
-  // On top come the least size of a memtable, to which small families are raised, and what is written until the flushes
-  // are through. However late they are, writes stop when the family's memtables are full.
-  expect(most).toBeLessThan(2 * bound)
+  // What is written while a flush runs comes on top. However late that is, writes stop when the family's memtables are full.
+  expect(most).toBeLessThan(1.5 * bound)
   await engine.close()
 })
 
