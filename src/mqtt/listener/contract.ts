@@ -102,8 +102,8 @@ export interface ListenerContext {
   certificateCheckMs?: number
   /** Runs it as soon as there is time for another connection. Default: at once. */
   pace?: (accept: () => void) => void
-  /** False: never the internal hook of `socket-accept.ts`. Default true. */
-  staticReadBuffer?: boolean
+  /** False: none of Node's internals (`handle.ts`). Default true. */
+  bareHandles?: boolean
 }
 
 /** An open listener. */

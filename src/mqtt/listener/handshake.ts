@@ -5,16 +5,20 @@ import type { SocketTransport } from './socket-transport.ts'
 /** Why a connection never became a transport. */
 export type HandshakeFailure = 'proxyMalformed' | 'tlsFailed' | 'httpRefused' | 'handshakeTimeouts' | 'handshakeAborted'
 
-/** What an accepted socket goes through before it carries MQTT: PROXY header, TLS, WebSocket, as the type needs. */
-export interface Handshake {
-  /** The accepted one, below TLS. */
-  readonly socket: Socket
-  /** Present where the accepted socket itself will carry MQTT. */
-  readonly transport: SocketTransport | null
+/** What is known of a connection before it says anything in MQTT. */
+export interface Origin {
   readonly acceptedAtMs: number
   remoteAddress: string
   remotePort: number
   certificate: CertificateInfo | null
+}
+
+/** What an accepted socket goes through before it carries MQTT: PROXY header, TLS, WebSocket, as the type needs. */
+export interface Handshake extends Origin {
+  /** The accepted one, below TLS. */
+  readonly socket: Socket
+  /** Present where the accepted socket itself will carry MQTT. */
+  readonly transport: SocketTransport | null
   /** What went wrong first; counted when the socket is closed. */
   failure: HandshakeFailure | null
   done: boolean

@@ -12,9 +12,10 @@ import type {
   ListenerType,
   Transport,
 } from './contract.ts'
-import { fail, type Handshake, plainAddress } from './handshake.ts'
+import { type Handle, hookAccept } from './handle.ts'
+import { HandleTransport } from './handle-transport.ts'
+import { fail, type Handshake, type Origin, plainAddress } from './handshake.ts'
 import { readProxyHeader } from './proxy-stage.ts'
-import { hookAccept } from './socket-accept.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
 import { clearUnixPath } from './unix-path.ts'
@@ -22,7 +23,7 @@ import { WsStage } from './ws-stage.ts'
 import { WsTransport } from './ws-transport.ts'
 
 /** The kernel asks a silent peer whether it is still there: a client without keep-alive may have gone for ever. */
-const TCP_KEEPALIVE_MS = 60_000
+const TCP_KEEPALIVE_SECONDS = 60
 const ERROR_LOG_MS = 10_000
 const nothing = () => {}
 const atOnce = (accept: () => void) => accept()
@@ -135,13 +136,9 @@ export class OpenListener implements Listener {
       server.listen(type === 'unix' ? { path: path!, backlog } : { host, port, backlog }, () => {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
-        if (this.#readsDirectly && this.#context.staticReadBuffer !== false) {
+        if (this.#readsDirectly && this.#context.bareHandles !== false) {
           const { pace = atOnce } = this.#context
-          hookAccept(server, {
-            pace,
-            admit: () => this.#admit(),
-            accepted: (socket, transport) => this.#accepted(socket, transport),
-          })
+          hookAccept(server, { pace, admit: () => this.#admit(), accepted: (handle) => this.#onHandle(handle) })
         }
         resolve()
       })
@@ -158,9 +155,28 @@ export class OpenListener implements Listener {
       socket.destroy()
       return
     }
-    this.#accepted(socket, this.#readsDirectly ? new SocketTransport() : null)
+    socket.on('error', nothing)
+    socket.once('close', this.#onSocketClosed)
+    if (this.type !== 'unix') socket.setKeepAlive(true, TCP_KEEPALIVE_SECONDS * 1000)
+    const origin = this.#originOf(socket.remoteAddress, socket.remotePort)
+    const transport = this.#readsDirectly ? new SocketTransport() : null
+    transport?.attach(socket)
+    if (transport !== null && this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
+    else this.#begin(origin, socket, transport)
   }
 
+  #onHandle(handle: Handle): void {
+    const peer: { address?: string; port?: number } = {}
+    handle.getpeername?.(peer)
+    handle.setNoDelay?.(true)
+    handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
+    const origin = this.#originOf(peer.address, peer.port)
+    const transport = new HandleTransport(handle, this.#onSocketClosed)
+    if (this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
+    else this.#begin(origin, transport.toSocket(), transport)
+  }
+
+  /** True: it counts as open from now on. */
   #admit(): boolean {
     const { admission, clock } = this.#context
     const { connectionsMax } = this.#options
@@ -172,27 +188,20 @@ export class OpenListener implements Listener {
       this.counters.refusedRate++
       return false
     }
+    this.counters.accepted++
+    this.counters.open++
+    admission.open++
     return true
   }
 
-  #accepted(socket: Socket, transport: SocketTransport | null): void {
-    this.counters.accepted++
-    this.counters.open++
-    this.#context.admission.open++
-    socket.on('error', nothing)
-    socket.once('close', this.#onSocketClosed)
-    if (this.type !== 'unix') {
-      socket.setNoDelay(true)
-      socket.setKeepAlive(true, TCP_KEEPALIVE_MS)
-    }
-    const direct = transport !== null && this.#options.proxyProtocol === 'off'
-    const handshake = direct ? this.#describe(socket, transport) : this.#begin(socket, transport)
-    transport?.attach(socket)
-    if (direct) {
-      this.#hand(handshake, transport)
-      transport.start()
-    } else if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
-    else this.#afterProxy(handshake)
+  #originOf(address: string | undefined, remotePort = 0): Origin {
+    const acceptedAtMs = this.#context.clock.monotonic()
+    return { acceptedAtMs, remoteAddress: plainAddress(address), remotePort, certificate: null }
+  }
+
+  #serve(origin: Origin, transport: SocketTransport): void {
+    this.#hand(origin, transport)
+    transport.start()
   }
 
   #afterProxy(handshake: Handshake): void {
@@ -218,17 +227,16 @@ export class OpenListener implements Listener {
     this.#hand(handshake, transport)
   }
 
-  #hand(handshake: Handshake, transport: Transport): void {
-    const { certificate } = handshake
+  #hand({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {
     this.#handler(transport, {
       listener: this.name,
       type: this.type,
-      remoteAddress: handshake.remoteAddress,
-      remotePort: handshake.remotePort,
+      remoteAddress,
+      remotePort,
       secure: this.#tls !== null,
       certificate,
       certificateTenant: tenantOf(certificate, this.#options.tls.tenantFromCert),
-      acceptedAtMs: handshake.acceptedAtMs,
+      acceptedAtMs,
     })
   }
 
@@ -239,22 +247,8 @@ export class OpenListener implements Listener {
 
   // Unfinished handshakes.
 
-  #describe(socket: Socket, transport: SocketTransport | null): Handshake {
-    return {
-      socket,
-      transport,
-      acceptedAtMs: this.#context.clock.monotonic(),
-      remoteAddress: plainAddress(socket.remoteAddress),
-      remotePort: socket.remotePort ?? 0,
-      certificate: null,
-      failure: null,
-      done: false,
-      cancelTimeout: nothing,
-    }
-  }
-
-  #begin(socket: Socket, transport: SocketTransport | null): Handshake {
-    const handshake = this.#describe(socket, transport)
+  #begin(origin: Origin, socket: Socket, transport: SocketTransport | null): void {
+    const handshake: Handshake = { ...origin, socket, transport, failure: null, done: false, cancelTimeout: nothing }
     const { clock, handshakeTimeoutMs } = this.#context
     handshake.cancelTimeout = clock.after(handshakeTimeoutMs, () => fail(handshake, 'handshakeTimeouts'))
     this.#handshakes.add(handshake)
@@ -267,7 +261,8 @@ export class OpenListener implements Listener {
       const { remoteAddress } = handshake
       this.#context.logger.debug({ listener: this.name, remoteAddress, failure }, 'A handshake failed')
     })
-    return handshake
+    if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
+    else this.#afterProxy(handshake)
   }
 
   #finish(handshake: Handshake): void {

@@ -1,8 +1,7 @@
 /**
  * A transport over a TCP, TLS or unix socket.
  *
- * Hot path: every byte in and out passes here, so it adds one call to what Node's own socket does. With the static
- * read buffer (see `socket-accept.ts`) reading costs 13 % less CPU and no memory per read (bench: `pairs`, `fan-out`).
+ * Hot path: every byte in and out passes here, so it adds one call to what Node's own socket does (bench: `pairs`, `fan-out`).
  */
 import type { Socket } from 'node:net'
 import type { Transport } from './contract.ts'
@@ -18,11 +17,12 @@ export class SocketTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
   onClose: (error: Error | null) => void = ignoreClose
   onDrain: () => void = ignoreDrain
+  /** Nothing more is written. */
+  protected ended = false
+  protected error: Error | null = null
   #socket: Socket | null = null
   #started = false
   #paused = false
-  #ended = false
-  #error: Error | null = null
   #linger: NodeJS.Timeout | null = null
 
   /** Reading begins with {@link start}. */
@@ -33,18 +33,18 @@ export class SocketTransport implements Transport {
     socket.on('drain', () => this.onDrain())
     socket.on('end', () => this.#peerEnded())
     socket.on('error', (error) => {
-      this.#error ??= error
+      this.error ??= error
     })
-    socket.on('close', () => this.#closed())
+    socket.on('close', () => this.closed())
   }
 
   start(): void {
     this.#started = true
-    if (!this.#paused) this.#socket!.resume()
+    this.flow()
   }
 
   write(buffer: Buffer): boolean {
-    if (this.#ended) return false
+    if (this.ended) return false
     return this.#socket!.write(buffer)
   }
 
@@ -54,32 +54,57 @@ export class SocketTransport implements Transport {
 
   pause(): void {
     this.#paused = true
-    this.#socket!.pause()
+    this.flow()
   }
 
   resume(): void {
     this.#paused = false
-    if (this.#started) this.#socket!.resume()
+    this.flow()
   }
 
   end(buffer?: Buffer): void {
-    if (this.#ended) return
-    const socket = this.#socket!
-    if (buffer === undefined) socket.end()
-    else socket.end(buffer)
+    if (buffer !== undefined) this.write(buffer)
+    if (this.ended) return
+    this.shutDown()
     // Bytes left unread would turn the close into a reset, which can overtake what was sent last.
     this.onData = ignoreData
-    socket.resume()
+    this.#paused = false
+    this.start()
     this.#awaitClose()
   }
 
   destroy(): void {
-    this.#ended = true
+    this.ended = true
     this.#socket!.destroy()
   }
 
   setNoDelay(on: boolean): void {
     this.#socket!.setNoDelay(on)
+  }
+
+  protected get reads(): boolean {
+    return this.#started && !this.#paused
+  }
+
+  /** Reads, or stops it, as {@link reads} says. */
+  protected flow(): void {
+    if (this.reads) this.#socket!.resume()
+    else this.#socket!.pause()
+  }
+
+  /** Ends this side, behind what waits. */
+  protected shutDown(): void {
+    this.#socket!.end()
+  }
+
+  protected closed(): void {
+    this.ended = true
+    if (this.#linger !== null) clearTimeout(this.#linger)
+    const { onClose } = this
+    this.onData = ignoreData
+    this.onDrain = ignoreDrain
+    this.onClose = ignoreClose
+    onClose(this.error)
   }
 
   /** Where the kernel has all that was written, closing says as much as a shutdown before it would, for two thirds of the time. */
@@ -91,19 +116,9 @@ export class SocketTransport implements Transport {
 
   /** One side has closed, and the socket ends the other once what waits is sent: not for ever. */
   #awaitClose(): void {
-    this.#ended = true
-    if (this.#linger !== null || this.#socket!.destroyed) return
-    this.#linger = setTimeout(() => this.#socket!.destroy(), LINGER_MS)
+    this.ended = true
+    if (this.#linger !== null || this.#socket?.destroyed) return
+    this.#linger = setTimeout(() => this.destroy(), LINGER_MS)
     this.#linger.unref()
-  }
-
-  #closed(): void {
-    this.#ended = true
-    if (this.#linger !== null) clearTimeout(this.#linger)
-    const { onClose } = this
-    this.onData = ignoreData
-    this.onDrain = ignoreDrain
-    this.onClose = ignoreClose
-    onClose(this.#error)
   }
 }

@@ -1,18 +1,19 @@
+import { randomBytes } from 'node:crypto'
 import { existsSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { TokenBucket } from '../../../src/mqtt/listener/admission.ts'
+import { hookAccept } from '../../../src/mqtt/listener/handle.ts'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
-import { hookAccept } from '../../../src/mqtt/listener/socket-accept.ts'
 import { cleanup, dial, listenerContext, listenerOptions, open, temporaryFolder, until } from './harness.ts'
 
 describe.each([
-  ['static read buffer', true],
-  ['data events', false],
-])('tcp, %s', (_name, staticReadBuffer) => {
+  ['bare handles', true],
+  ['sockets', false],
+])('tcp, %s', (_name, bareHandles) => {
   test('bytes pass both ways, and the client is described', async () => {
-    const { listener, seen, context } = await open({}, { staticReadBuffer })
+    const { listener, seen, context } = await open({}, { bareHandles })
     const client = dial(listener)
     client.socket.write('hello')
     await until(() => seen[0]?.text() === 'hello')
@@ -40,7 +41,7 @@ describe.each([
   })
 
   test('reads of many clients do not mix', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const clients = Array.from({ length: 20 }, () => dial(listener))
     const payloads = clients.map((_, i) => Buffer.alloc(200_000, 65 + i))
     clients.forEach((client, i) => {
@@ -53,7 +54,7 @@ describe.each([
   })
 
   test('pause stops reading, from the first byte on, and resume goes on', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer }, ({ transport }) => transport.pause())
+    const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
     const client = dial(listener)
     const total = 12 * 1024 * 1024
     client.socket.write(Buffer.alloc(total))
@@ -77,7 +78,7 @@ describe.each([
   })
 
   test('a client that does not read: write says so, drain tells when it took all', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener)
     client.socket.pause()
     await until(() => seen.length === 1)
@@ -94,7 +95,7 @@ describe.each([
   })
 
   test('end sends what waits, then closes; late input is thrown away and does not reset', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
     seen[0]!.transport.write(Buffer.from('one '))
@@ -110,8 +111,79 @@ describe.each([
     expect(client.error).toBe(null)
   })
 
+  test('a write that the kernel takes in part, made within a read, loses nothing either way', async () => {
+    const answer = randomBytes(24 * 1024 * 1024)
+    const { listener, seen } = await open({}, { bareHandles }, (entry) => {
+      const { transport } = entry
+      const record = transport.onData
+      transport.onData = (buffer) => {
+        if (entry.bytes === 0) transport.write(answer)
+        record(buffer)
+      }
+    })
+    const question = randomBytes(1024 * 1024)
+    const client = dial(listener)
+    const got: Buffer[] = []
+    client.socket.on('data', (chunk) => got.push(chunk))
+    client.socket.write(question)
+    await until(() => client.bytes === answer.length && seen[0]!.bytes === question.length)
+    expect(Buffer.concat(got).equals(answer)).toBe(true)
+    expect(Buffer.concat(seen[0]!.received).equals(question)).toBe(true)
+    client.socket.end()
+    await until(() => seen[0]!.closed === null)
+    expect(listener.counters.open).toBe(0)
+  })
+
+  test('a pause outlasts a write that has to wait, and so does an end', async () => {
+    const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
+    const client = dial(listener)
+    await new Promise((resolve) => client.socket.write('unread', resolve))
+    await until(() => seen.length === 1)
+    const size = 24 * 1024 * 1024
+    expect(seen[0]!.transport.write(Buffer.alloc(size))).toBe(false)
+    await until(() => client.bytes === size)
+    expect(seen[0]!.bytes).toBe(0)
+
+    const other = dial(listener)
+    await until(() => seen.length === 2)
+    seen[1]!.transport.end(Buffer.alloc(size))
+    await until(() => other.closed && seen[1]!.closed === null)
+    expect(other.bytes).toBe(size)
+  })
+
+  test('what is written to a closed connection never reaches the one that got its number', async () => {
+    const { listener, seen } = await open({}, { bareHandles })
+    const first = Array.from({ length: 8 }, () => dial(listener))
+    await until(() => seen.length === 8)
+    for (const { socket } of first) socket.destroy()
+    await until(() => seen.every(({ closed }) => closed !== undefined))
+    const second = Array.from({ length: 8 }, () => dial(listener))
+    await until(() => seen.length === 16)
+    for (const { transport } of seen.slice(0, 8)) {
+      expect(transport.write(Buffer.from('secret'))).toBe(false)
+      transport.end(Buffer.from('secret'))
+      transport.destroy()
+    }
+    for (const { transport } of seen.slice(8)) transport.end(Buffer.from('own'))
+    await until(() => second.every(({ closed }) => closed))
+    expect(second.map(({ received }) => received)).toEqual(second.map(() => 'own'))
+  })
+
+  test('a write to a client that has reset closes, after the call', async () => {
+    const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
+    const client = dial(listener)
+    await until(() => seen.length === 1 && client.socket.readyState === 'open')
+    client.socket.resetAndDestroy()
+    await until(() => client.closed)
+    seen[0]!.transport.write(Buffer.from('x'))
+    expect(seen[0]!.closed).toBe(undefined)
+    await until(() => seen[0]!.closed !== undefined)
+    expect(seen[0]!.closed).toMatchObject({ code: expect.stringMatching(/^(ECONNRESET|EPIPE)$/) })
+    expect(listener.counters.open).toBe(0)
+  })
+
   test('destroy closes at once; a reset is reported', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener)
     await until(() => seen.length === 1)
     seen[0]!.transport.destroy()
@@ -126,7 +198,7 @@ describe.each([
   })
 
   test('a client that closes its side is closed', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener)
     client.socket.end('bye')
     await until(() => seen[0]?.closed === null && client.closed)
@@ -135,7 +207,7 @@ describe.each([
 
   test('limits: connections of the process, of the listener, and a second', async () => {
     const admission = new Admission(2)
-    const { listener, seen } = await open({}, { admission, staticReadBuffer })
+    const { listener, seen } = await open({}, { admission, bareHandles })
     const clients = [dial(listener), dial(listener)]
     await until(() => seen.length === 2)
     const third = dial(listener)
@@ -146,7 +218,7 @@ describe.each([
     dial(listener)
     await until(() => seen.length === 3)
 
-    const narrow = await open({ connectionsMax: 1 }, { staticReadBuffer })
+    const narrow = await open({ connectionsMax: 1 }, { bareHandles })
     dial(narrow.listener)
     await until(() => narrow.seen.length === 1)
     const refused = dial(narrow.listener)
@@ -155,7 +227,7 @@ describe.each([
 
     let now = 0
     const clock = { ...listenerContext().clock, monotonic: () => now }
-    const slow = await open({}, { clock, connectionRatePerSecond: 2, staticReadBuffer })
+    const slow = await open({}, { clock, connectionRatePerSecond: 2, bareHandles })
     const burst = [dial(slow.listener), dial(slow.listener), dial(slow.listener)]
     await until(() => slow.listener.counters.refusedRate === 1)
     await until(() => burst.filter((client) => client.closed).length === 1)
@@ -165,12 +237,12 @@ describe.each([
   })
 
   test('close frees the port and leaves transports open', async () => {
-    const { listener, seen } = await open({}, { staticReadBuffer })
+    const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener)
     await until(() => seen.length === 1)
     const { port } = listener
     await listener.close()
-    const again = await open({ port }, { staticReadBuffer })
+    const again = await open({ port }, { bareHandles })
     expect(again.listener.port).toBe(port)
     client.socket.write('still here')
     await until(() => seen[0]!.text() === 'still here')
@@ -213,7 +285,7 @@ describe('the internal hook', () => {
     const handle: { onconnection?: (status: number, client: object) => void } = { onconnection: () => {} }
     const pace = (accept: () => void) => void paced.push(accept)
     expect(hookAccept({ _handle: handle } as unknown as Server, { ...hooks, pace, admit: () => false })).toBe(true)
-    const arrive = () => handle.onconnection!(0, { useUserBuffer: () => {}, close: () => refused++ })
+    const arrive = () => handle.onconnection!(0, { fd: 9, useUserBuffer: () => {}, close: () => refused++ })
     for (let i = 0; i < 300; i++) arrive()
     expect([paced.length, refused]).toEqual([256, 44])
     for (const accept of paced.splice(0)) accept()
@@ -252,7 +324,7 @@ describe('PROXY protocol', () => {
   const V2 = Buffer.from('0d0a0d0a000d0a515549540a2111000c0a010203c0a800011f90075b', 'hex')
 
   test.each([true, false])('the address is replaced, and the bytes behind the header come first', async (fast) => {
-    const { listener, seen } = await open({ proxyProtocol: 'required' }, { staticReadBuffer: fast })
+    const { listener, seen } = await open({ proxyProtocol: 'required' }, { bareHandles: fast })
     const first = dial(listener)
     first.socket.write('PROXY TCP4 9.8.7.6 5.5.5.5 4321 1883\r\nhello')
     await until(() => seen[0]?.text() === 'hello')
@@ -324,9 +396,9 @@ describe('PROXY protocol', () => {
 })
 
 describe('unix', () => {
-  test.each([true, false])('bytes pass, and the file goes with the listener', async (staticReadBuffer) => {
+  test.each([true, false])('bytes pass, and the file goes with the listener', async (bareHandles) => {
     const path = join(temporaryFolder(), 'mqtt.sock')
-    const { listener, seen } = await open({ type: 'unix', path }, { staticReadBuffer })
+    const { listener, seen } = await open({ type: 'unix', path }, { bareHandles })
     expect(listener.address).toBe(path)
     const client = dial({ path })
     client.socket.write('hello')

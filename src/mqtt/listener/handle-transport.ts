@@ -1,0 +1,141 @@
+/**
+ * A transport over the bare handle of a TCP or unix socket, for as long as the kernel takes all that is written. With the first
+ * byte that has to wait the handle gets its `net.Socket`, and {@link SocketTransport} goes on.
+ *
+ * Hot path: every byte in and out passes here. All connections read into one buffer, because libuv reads and calls back in one
+ * go and the reader keeps nothing (13 % less CPU). A socket and its stream would be a third of what a connection holds, and of what
+ * opening it costs (bench: `connect`, `idle`, `isolation storm`).
+ */
+import { writeSync } from 'node:fs'
+import { Socket } from 'node:net'
+import { getSystemErrorName } from 'node:util'
+import { type Handle, lastRead, shutDown } from './handle.ts'
+import { SocketTransport } from './socket-transport.ts'
+
+const READ_BYTES = 64 * 1024
+const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
+
+/** Its callbacks are the same functions for all connections, and find theirs by this. */
+type OwnedHandle = Handle & { transport: HandleTransport }
+
+export class HandleTransport extends SocketTransport {
+  /** Null: closed, or the socket's. Its number is somebody else's as soon as it is closed. */
+  #handle: OwnedHandle | null
+  #hasSocket = false
+  readonly #fd: number
+  #reading = false
+  readonly #released: () => void
+
+  /** Reading begins with {@link start}. @param released called once it is closed, before `onClose` */
+  constructor(handle: Handle, released: () => void) {
+    super()
+    const owned = handle as OwnedHandle
+    owned.transport = this
+    this.#handle = owned
+    this.#fd = handle.fd
+    this.#released = released
+    handle.useUserBuffer(readBuffer)
+    handle.onread = onRead
+  }
+
+  /** From now on all goes through a socket. Once, and only while it is open. */
+  toSocket(): Socket {
+    this.#read(false)
+    const callback = (length: number) => {
+      this.handleRead(length)
+      return true
+    }
+    const options = { handle: this.#handle, manualStart: true, onread: { buffer: readBuffer, callback } }
+    this.#handle = null
+    this.#hasSocket = true
+    const socket = new Socket(options as ConstructorParameters<typeof Socket>[0])
+    socket.on('close', this.#released)
+    this.attach(socket)
+    return socket
+  }
+
+  override write(buffer: Buffer): boolean {
+    if (this.#hasSocket) return super.write(buffer)
+    if (this.ended) return false
+    let taken = 0
+    try {
+      taken = writeSync(this.#fd, buffer, 0, buffer.length)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') {
+        this.#close(error as Error)
+        return false
+      }
+    }
+    if (taken === buffer.length) return true
+    this.toSocket()
+    this.flow()
+    return super.write(buffer.subarray(taken))
+  }
+
+  override get writableBytes(): number {
+    return this.#hasSocket ? super.writableBytes : 0
+  }
+
+  override destroy(): void {
+    if (this.#hasSocket) super.destroy()
+    else this.#close(null)
+  }
+
+  override setNoDelay(on: boolean): void {
+    if (this.#hasSocket) super.setNoDelay(on)
+    else this.#handle?.setNoDelay?.(on)
+  }
+
+  /** @param length bytes in the shared buffer, or an error of libuv */
+  handleRead(length: number): void {
+    if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
+    else if (length < 0) this.#close(errorOf(length))
+  }
+
+  handleClosed(): void {
+    this.#released()
+    this.closed()
+  }
+
+  protected override flow(): void {
+    if (this.#hasSocket) super.flow()
+    else this.#read(this.reads)
+  }
+
+  protected override shutDown(): void {
+    if (this.#hasSocket) super.shutDown()
+    else shutDown(this.#handle!)
+  }
+
+  #read(on: boolean): void {
+    if (this.#handle === null || on === this.#reading) return
+    this.#reading = on
+    const status = on ? this.#handle.readStart() : this.#handle.readStop()
+    if (status < 0) this.#close(errorOf(status))
+  }
+
+  #close(error: Error | null): void {
+    const handle = this.#handle
+    if (handle === null) return
+    this.#handle = null
+    this.ended = true
+    this.error = error
+    handle.close(onClosed)
+  }
+}
+
+function onRead(this: Handle): undefined {
+  const { transport } = this as OwnedHandle
+  transport.handleRead(lastRead())
+}
+
+function onClosed(this: Handle): void {
+  const { transport } = this as OwnedHandle
+  transport.handleClosed()
+}
+
+/** Null: it is only the end of the stream. */
+function errorOf(status: number): Error | null {
+  const code = getSystemErrorName(status)
+  return code === 'EOF' ? null : Object.assign(new Error(`read ${code}`), { code })
+}
