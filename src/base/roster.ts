@@ -26,6 +26,11 @@ export class Roster<Item extends object> implements Iterable<Item> {
   *[Symbol.iterator](): Generator<Item, void> {
     for (const { item } of this.#slots) yield item!
   }
+
+  /** The same, without the generator's garbage: for who goes through all, again and again. */
+  slots(): Iterator<Readonly<Slot<Item>>> {
+    return this.#slots.values()
+  }
 }
 
 /** What a long-lived table holds instead of a short-lived item; emptied where the entry is deleted. See {@link Roster}. */

@@ -12,7 +12,8 @@ const QUIET_READS = 3
 export class FlushQueue {
   /** Bytes that all outputs hold: kept by them. */
   pendingBytes = 0
-  #dirty: Output[] = []
+  /** Null: none. An empty array would take room for 17 with the first, and in a quiet loop there is no second. */
+  #dirty: Output[] | null = null
   #scheduled = false
   #reads = 0
   #quiet = true
@@ -27,7 +28,8 @@ export class FlushQueue {
 
   add(output: Output): void {
     output.queued = true
-    this.#dirty.push(output)
+    if (this.#dirty === null) this.#dirty = [output]
+    else this.#dirty.push(output)
     if (!this.#scheduled) this.#schedule()
   }
 
@@ -48,8 +50,8 @@ export class FlushQueue {
 
   flush(): void {
     const dirty = this.#dirty
-    if (dirty.length === 0) return
-    this.#dirty = []
+    if (dirty === null) return
+    this.#dirty = null
     for (let i = 0; i < dirty.length; i++) {
       const output = dirty[i]!
       output.queued = false

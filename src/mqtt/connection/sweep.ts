@@ -1,4 +1,4 @@
-import type { Roster } from '../../base/roster.ts'
+import type { Roster, Slot } from '../../base/roster.ts'
 import type { Connection } from './connection.ts'
 import type { FrontEnd } from './front-end.ts'
 
@@ -13,7 +13,7 @@ const SWEEP_MS = 200
  */
 export class Sweep {
   readonly #front: FrontEnd
-  readonly #rest: Iterator<Connection>
+  readonly #rest: Iterator<Readonly<Slot<Connection>>>
   readonly #size: number
   readonly #round: number
   readonly #beganMs: number
@@ -23,7 +23,7 @@ export class Sweep {
   /** @param round another one for each sweep */
   constructor(connections: Roster<Connection>, front: FrontEnd, round: number) {
     this.#front = front
-    this.#rest = connections[Symbol.iterator]()
+    this.#rest = connections.slots()
     this.#size = connections.size
     this.#round = round
     this.#beganMs = front.clock.monotonic()
@@ -36,7 +36,7 @@ export class Sweep {
     for (; this.#seen < until; this.#seen++) {
       const next = this.#rest.next()
       if (next.done) return done(this.#heldBytes)
-      this.#look(next.value)
+      this.#look(next.value.item!)
     }
     if (this.#seen < this.#size) this.#front.defer(() => this.run(done))
     else done(this.#heldBytes)
