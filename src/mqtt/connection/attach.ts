@@ -11,7 +11,6 @@ import type { Connection } from './connection.ts'
 import type { Control } from './control.ts'
 import type { FrontEnd } from './front-end.ts'
 import { queueLimitsOf } from './queue-limits.ts'
-import { mayConnect } from './tenant-gate.ts'
 import { deniedShares, isForeign, reportDenied } from './withdrawals.ts'
 
 /** An attachment with the subscriptions that the session had. */
@@ -28,11 +27,6 @@ const HEAD_MS = 1_500
 
 /** Nobody is there any more to be told: the session stays with whoever came later. */
 const GONE: AttachRefusal = { reasonCode: REASON.UNSPECIFIED_ERROR, reason: 'The client left' }
-
-const TOO_FAST: AttachRefusal = {
-  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
-  reason: 'The tenant has used up its connects of this second',
-}
 
 const TOO_MANY: AttachRefusal = {
   reasonCode: REASON.QUOTA_EXCEEDED,
@@ -68,7 +62,6 @@ export async function attach(
   try {
     const denial = await judge(front, connection, agreement, connect)
     if (denial !== null) return denial
-    if (!(await mayConnect(connection))) return TOO_FAST
     const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
     // Sooner than anything else that waits for other nodes: where they are out of reach, it is refused at once.
     if (isKept(agreement, connect)) await front.inbox.ready(key, READY_MS)

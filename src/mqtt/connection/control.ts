@@ -16,7 +16,6 @@ import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClaimedConnection } from '../registry/index.ts'
 import type { Published } from '../routing/waiter.ts'
 import type { Attachment, Effect, Input } from '../session/effects.ts'
-import type { Agreement } from '../session/negotiate.ts'
 import { Outbound } from '../session/outbound.ts'
 import { attach } from './attach.ts'
 import { judgeTenant, toAuthRequest } from './auth-request.ts'
@@ -29,7 +28,7 @@ import type { Registered } from './registry.ts'
 import { Reports } from './reports.ts'
 import { RetainedStream } from './retained-stream.ts'
 import type { Subscriptions } from './subscriptions.ts'
-import { subscribeInTurn, unsubscribeInTurn } from './tenant-gate.ts'
+import { connectInTurn, subscribeInTurn, unsubscribeInTurn } from './tenant-gate.ts'
 import { TransientSubscriptions } from './transient-subscriptions.ts'
 import { withdrawSince } from './withdrawals.ts'
 
@@ -267,7 +266,7 @@ export class Control implements Registered, ClaimedConnection {
       case 'authenticate-extended':
         return this.#authenticateExtended(effect)
       case 'attach':
-        return this.#attach(effect.agreement, effect.packet)
+        return connectInTurn(this.#connection, this.#attach.bind(this, effect, this.#front.auth.generation))
       case 'open':
         return this.#open(effect.attachment)
       case 'subscribe':
@@ -341,18 +340,14 @@ export class Control implements Registered, ClaimedConnection {
     this.end({ type: 'authenticated', result, settings, assignedClientId, untilMs })
   }
 
-  #attach(agreement: Agreement, packet: Connect): void {
+  /** @param generation of the rules, when it was authenticated */
+  #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
     const connection = this.#connection
-    connection.tenant = connection.session.identity!.tenant
-    connection.traffic = connection.output.traffic = this.#front.traffic.of(connection.tenant)
-    connection.use = this.#front.table.quotas.of(connection.tenant)
-    connection.clientId = agreement.clientId
     const { will } = packet
     this.willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)
     if (will !== null && connection.session.identity!.permissions.atHand === true) {
       this.will = { topic: will.topic, qos: will.qos, retain: will.retain }
     }
-    const { generation } = this.#front.auth
     const attaching = attach(this.#front, connection, this, agreement, packet)
     this.#attaching = attaching
     this.#blockFor(attaching, (outcome) => {

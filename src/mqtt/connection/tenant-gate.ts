@@ -14,17 +14,37 @@ const WAIT_MS = 1_000
  */
 const STANDBY_MS = 7_000
 
-/** For a CONNECT, which blocks its connection anyway. Those that had to wait go on one by one, also when all are refused at once. */
-export function mayConnect({ front, use, tenant }: Connection): Promise<boolean> {
-  return new Promise((resolve) => {
-    let waits = false
-    const answered = (granted: boolean) => {
-      if (waits) front.turn.later({ tenant, opens: true, alone: true, resume: () => resolve(granted) })
-      else resolve(granted)
+const TOO_FAST = {
+  type: 'refused',
+  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
+  reason: 'The tenant has used up its connects of this second',
+} as const
+
+/**
+ * Makes an authenticated connection its tenant's, and calls `attach` when that may have another. Those that had to wait go on one by
+ * one, also when all are refused at once. They wait by the hundred, and each collection copies them: so without a promise.
+ */
+export function connectInTurn(connection: Connection, attach: () => void): void {
+  const { front, session } = connection
+  const { tenant } = session.identity!
+  connection.tenant = tenant
+  connection.traffic = connection.output.traffic = front.traffic.of(tenant)
+  connection.use = front.table.quotas.of(tenant)
+  connection.clientId = session.agreement!.clientId
+  let waits = false
+  const answered = (granted: boolean) => {
+    const resume = () => {
+      if (session.state === 'closed') return
+      if (granted) attach()
+      else connection.control.end(TOO_FAST)
+      connection.unblock()
     }
-    use.rates.connectsPerSecond.ask(1, front.clock.monotonic() + WAIT_MS, answered, STANDBY_MS)
-    waits = true
-  })
+    if (waits) front.turn.later({ tenant, opens: true, alone: true, resume })
+    else resume()
+  }
+  connection.block()
+  connection.use.rates.connectsPerSecond.ask(1, front.clock.monotonic() + WAIT_MS, answered, STANDBY_MS)
+  waits = true
 }
 
 export function subscribeInTurn(

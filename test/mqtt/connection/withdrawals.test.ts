@@ -184,6 +184,19 @@ test('what was allowed before the rules changed, and came to be after that, ends
   expect(harness.server.sessions.subscriptions('default' as never, 'p')).toEqual([])
 })
 
+test('a user that is gone while its CONNECT waits for its turn does not stay', async () => {
+  const { auth, change } = rules({ bob: [] })
+  const harness = await new Harness({ auth, settings: { connectsPerSecondMax: 1 } }).start()
+  harness.quotas.start()
+  const clients = Array.from({ length: 4 }, () => harness.begin({ username: 'bob' }))
+  await harness.run(100)
+  expect(clients.at(-1)!.arrived()).toEqual([])
+  change('bob', null)
+  await harness.run(6_000)
+  await harness.settle()
+  expect(clients.map(({ closed }) => closed)).toEqual(Array(4).fill(true))
+})
+
 test.each([
   ['may publish it', 'alice', ['b'], []],
   ['may publish there no more', 'alice', [], ['p']],
