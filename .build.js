@@ -9,13 +9,14 @@ import { build } from 'rolldown'
 import { Visitor } from 'rolldown/utils'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
+const PROCESSES = { 'mqtt/listener/offload/main': 'src/mqtt/listener/offload/main.ts' }
 /** They look for their binaries beside themselves. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
 
 const { output } = await build({
-  input: { main: 'src/main.ts', ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },
+  input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },
   platform: 'node',
   external: [...WITH_BINARIES, ...UNUSED],
   plugins: [{ name: 'shared-shapes', transform: { filter: { id: /\.ts$/ }, handler: shareShapes } }],

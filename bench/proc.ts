@@ -4,10 +4,11 @@ import { readFileSync } from 'node:fs'
 /** USER_HZ: the kernel reports CPU time to user space in hundredths of a second on every Linux architecture of today. */
 const ticksPerSecond = 100
 
-/** User and system time of all threads of the process, in microseconds; null when it is gone. */
+/** User and system time of all threads of the process and of its children, in microseconds; null when it is gone. */
 export function cpuMicros(pid: number): number | null {
   try {
-    return parseCpuMicros(readFileSync(`/proc/${pid}/stat`, 'latin1'))
+    const own = parseCpuMicros(readFileSync(`/proc/${pid}/stat`, 'latin1'))
+    return childrenOf(pid).reduce((sum, child) => sum + (cpuMicros(child) ?? 0), own)
   } catch {
     return null
   }
@@ -19,12 +20,22 @@ export function parseCpuMicros(stat: string): number {
   return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond
 }
 
-/** Resident set in MiB; null when the process is gone. */
+/** Resident set in MiB, with its children's; null when the process is gone. */
 export function rssMib(pid: number): number | null {
   try {
     const kib = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]
-    return kib === undefined ? null : Number(kib) / 1024
+    if (kib === undefined) return null
+    return childrenOf(pid).reduce((sum, child) => sum + (rssMib(child) ?? 0), Number(kib) / 1024)
   } catch {
     return null
+  }
+}
+
+/** Those that its main thread has started; none where the kernel does not tell. */
+export function childrenOf(pid: number): number[] {
+  try {
+    return readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1').split(' ').filter(Boolean).map(Number)
+  } catch {
+    return []
   }
 }

@@ -140,14 +140,17 @@ mqtt:
     # TLS handshakes under way at a time on each listener, each counted for a second at most; the others wait,
     # unread. (an integer from 1 to 100000)
     #handshakesMax: 256
+    # Processes for TLS clients that come in a rush, so that their handshakes hold up no message; started when
+    # needed, 0 = never. (an integer from 0 to 16) Without a value: 2, or 0 where the node has only one core.
+    #tlsProcessesMax:
     # Password hashes computed at a time: each takes 32 MiB, 100 ms and one of libuv's threads (4 by default).
     # (an integer from 1 to 64)
     #passwordHashesMax: 2
     # Unsent bytes a slow client may leave before QoS 0 is dropped for it and QoS 1 and 2 wait. (bytes from
     # 64KiB to 1GiB)
     #outputBytesPerConnectionMax: 4MiB
-    # Memory of the whole process (resident) above which no new connection is taken. (bytes from 64MiB to
-    # 1024GiB) Without a value: three quarters of the memory that this machine or container has.
+    # Memory of the node and its TLS processes (resident) above which no new connection is taken. (bytes from
+    # 64MiB to 1024GiB) Without a value: three quarters of the memory that this machine or container has.
     #processBytesMax:
     # Bytes held for all clients together (unsent, unread) above which those that hold most are closed. (bytes
     # from 16MiB to 1024GiB) Without a value: a quarter of the memory that this machine or container has.

@@ -37,9 +37,11 @@ export interface MqttOptions {
   connectionsMax: number
   connectionRatePerSecond: number
   handshakesMax: number
+  /** Processes for TLS clients that come in a rush, and the path of their program. Default: none. */
+  tlsProcesses?: { program: string; processesMax: number }
   /** Bytes that may wait for one client. */
   outputBytesPerConnectionMax: number
-  /** Resident bytes of the process above which no new connection is taken. */
+  /** Resident bytes of the process, with its TLS processes, above which no new connection is taken. */
   processBytesMax: number
   /** Bytes held for all clients together above which those that hold most are closed. */
   heldBytesMax: number

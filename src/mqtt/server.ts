@@ -24,6 +24,7 @@ import {
   type ConnectionInfo,
   type Listener,
   ListenerMetrics,
+  Offload,
   openListeners,
   type Transport,
 } from './listener/index.ts'
@@ -52,6 +53,8 @@ export class MqttServer implements MetricSource {
   readonly sessions: OpenSessions
   readonly #withdrawals: Withdrawals
   readonly #admission: Admission
+  /** Null: no listener has TLS, or this thread is to serve all. */
+  readonly #offload: Offload | null
   #listeners: Listener[] = []
   #listenerMetrics: ListenerMetrics | null = null
   #endTicks: () => void = () => {}
@@ -73,6 +76,9 @@ export class MqttServer implements MetricSource {
     this.#parts = parts
     this.#options = options
     this.#admission = new Admission(options.connectionsMax)
+    const { tlsProcesses, listeners } = options
+    const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
+    this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: parts.clock, logger: parts.log }) : null
     this.mover = new Mover(this.#connections, parts.clock, (tenant) => parts.balancer.places?.(tenant) === true)
     this.#front = this.#createFront()
     this.sessions = new OpenSessions(this.#front)
@@ -89,6 +95,7 @@ export class MqttServer implements MetricSource {
       connectionRatePerSecond: this.#options.connectionRatePerSecond,
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
+      offload: this.#offload,
       pace: (accept) => this.#front.turn.open(accept),
     })
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
@@ -115,6 +122,7 @@ export class MqttServer implements MetricSource {
       const left = slice.map(({ control }) => control.leave(REASON.SERVER_SHUTTING_DOWN, 'The server is stopping'))
       await Promise.race([Promise.all(left), overdue])
     }
+    if (this.#offload !== null) await Promise.race([this.#offload.stop(), overdue])
     cancel()
     this.#stopped = true
     this.#endTicks()
@@ -136,6 +144,7 @@ export class MqttServer implements MetricSource {
   collect(sink: MetricSink): void {
     this.#front.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
+    this.#offload?.collect(sink)
     const help = 'Bytes held for clients: input not handled yet, output not sent yet'
     sink.gauge('flockmq_mqtt_held_bytes', help, this.#heldBytes)
     sink.counter('flockmq_mqtt_shed_total', 'Connections closed because the process held too much', this.#shed)
@@ -158,7 +167,8 @@ export class MqttServer implements MetricSource {
   #swept(heldBytes: number): void {
     this.#parts.traffic.endTick()
     this.#heldBytes = heldBytes
-    this.#overloaded = heldBytes > this.#options.heldBytesMax || isOver(this.#options.processBytesMax)
+    const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
+    this.#overloaded = heldBytes > this.#options.heldBytesMax || isOver(ownBytesMax)
     if (heldBytes > this.#options.heldBytesMax) this.#shedLoad(heldBytes)
   }
 

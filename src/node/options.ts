@@ -1,8 +1,12 @@
+import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
 import type { Config } from './config/index.ts'
 import { connectionsWithin, openFilesMax } from './open-files.ts'
+
+/** As it is built: this module is in a file of this folder there too. */
+const tlsProgram = fileURLToPath(new URL('../mqtt/listener/offload/main.js', import.meta.url))
 
 /** The front end's options, as the configuration gives them. */
 export function mqttOptions(config: Config): MqttOptions {
@@ -16,6 +20,7 @@ export function mqttOptions(config: Config): MqttOptions {
     connectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax),
     connectionRatePerSecond: limits.connectionRatePerSecond,
     handshakesMax: limits.handshakesMax,
+    tlsProcesses: { program: tlsProgram, processesMax: limits.tlsProcessesMax },
     outputBytesPerConnectionMax: limits.outputBytesPerConnectionMax,
     processBytesMax: limits.processBytesMax,
     heldBytesMax: limits.heldBytesMax,

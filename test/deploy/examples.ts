@@ -59,7 +59,7 @@ export function podEnvironment(filled: Environment): Environment {
 
 /** Throws what is wrong with it. */
 export function configOf(file: string, environment: Environment): Config {
-  const machine = { hostName: 'host', memoryBytes: 8 * 2 ** 30 }
+  const machine = { hostName: 'host', memoryBytes: 8 * 2 ** 30, cores: 4 }
   return loadConfig({ file, settings: [], environment, machine }).config
 }
 

@@ -12,7 +12,7 @@ import {
   printConfig,
 } from '../../src/node/config/index.ts'
 
-const machine = { hostName: 'box', memoryBytes: 4_000_000_000 }
+const machine = { hostName: 'box', memoryBytes: 4_000_000_000, cores: 4 }
 const folder = mkdtempSync(join(tmpdir(), 'flockmq-config-'))
 
 interface Given {
@@ -65,6 +65,15 @@ test('without anything given every option has its default', () => {
   expect(config.mqtt.limits.heldBytesMax).toBe(1_000_000_000)
   expect(config.tenants).toEqual({})
   expect(new Set(origins.values())).toEqual(new Set(['default']))
+})
+
+test('TLS processes are for a node that has more than one core, unless it is told otherwise', () => {
+  const on = (cores: number, ...settings: string[]) =>
+    loadConfig({ file: null, settings, environment: {}, machine: { ...machine, cores } }).config.mqtt.limits
+      .tlsProcessesMax
+  expect([on(1), on(2), on(1, 'mqtt.limits.tlsProcessesMax=1'), on(8, 'mqtt.limits.tlsProcessesMax=0')]).toEqual([
+    0, 2, 1, 0,
+  ])
 })
 
 test('digits in the file are a text where a text is asked for, and a number where a number is', () => {

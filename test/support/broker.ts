@@ -29,6 +29,8 @@ export interface TestBroker {
   /** `http://127.0.0.1:...` */
   readonly api: string
   readonly listeners: readonly ListenerInfo[]
+  /** Of the process that it runs in. */
+  readonly pid: number
   /** Its data folder, by which commands find it. */
   readonly data: string
   stop(): Promise<void>
@@ -61,12 +63,14 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
 }
 
 interface Started {
+  pid: number
   listeners: readonly ListenerInfo[]
   stop(): Promise<void>
 }
 
 async function startInside(settings: readonly string[], log: Logger): Promise<Started> {
-  const machine = { hostName: 'test', memoryBytes: totalmem() }
+  // With one core it starts no TLS process, whose program only a build has.
+  const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file: null, settings, environment: {}, machine })
   const folder = openDataFolder(config.node.data)
   const context = {
@@ -78,6 +82,7 @@ async function startInside(settings: readonly string[], log: Logger): Promise<St
   const node = await startNode(config, context)
   folder.lock.publish(node.listeners.find(({ name }) => name === 'api')!.address)
   return {
+    pid: process.pid,
     listeners: node.listeners,
     stop: async () => {
       await node.stop()
@@ -92,6 +97,7 @@ async function startProcess(settings: readonly string[]): Promise<Started> {
   const lines = cli.stdout.matchAll(/^listening {2}(\S+) \((\S+)\) (\S+)$/gm)
   const listeners = [...lines].map(([, name, type, address]) => ({ name: name!, type: type!, address: address! }))
   return {
+    pid: cli.child.pid!,
     listeners,
     stop: async () => {
       cli.kill('SIGTERM')

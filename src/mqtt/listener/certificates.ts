@@ -1,4 +1,4 @@
-import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { createSecureContext, type PeerCertificate } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
@@ -7,6 +7,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
 
 const CHECK_MS = 10_000
+const TICKET_KEYS_BYTES = 48
 
 /** Paths of the PEM files of a port. */
 export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca'>
@@ -16,6 +17,8 @@ export interface Credentials {
   cert: Buffer
   key: Buffer
   ca: Buffer | null
+  /** New with each reading, and of this port alone: a session is resumed in whichever process its client comes to. */
+  ticketKeys: Buffer
   /** When the certificate ends, in milliseconds since 1970. */
   expiresAtMs: number
   /** Changes when one of the files does. */
@@ -37,7 +40,8 @@ export async function loadCredentials(place: string, tls: PemFiles): Promise<Cre
   check(place, `tls.key: "${tls.key}" is not the key of the certificate in "${tls.cert}"`, () =>
     createSecureContext(ca === null ? { cert, key } : { cert, key, ca }),
   )
-  return { cert, key, ca, expiresAtMs: Date.parse(new X509Certificate(cert).validTo), stamp }
+  const expiresAtMs = Date.parse(new X509Certificate(cert).validTo)
+  return { cert, key, ca, ticketKeys: randomBytes(TICKET_KEYS_BYTES), expiresAtMs, stamp }
 }
 
 /** Time and size of the files, which links are followed to; a file that cannot be seen is a stamp of its own. */

@@ -1,6 +1,4 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Logger } from '../../base/logging.ts'
-import type { Admission } from './admission.ts'
 
 /**
  * What an MQTT connection uses of its socket, whatever carries it. The handlers are slots, not an event emitter: the
@@ -87,23 +85,13 @@ export interface TlsOptions {
   tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
 }
 
-export interface ListenerContext {
+/** What handshakes need, in whichever process they are. */
+export interface StageContext {
   clock: Clock
-  logger: Logger
-  /** Shared by all listeners of the process. */
-  admission: Admission
-  /** New connections a second on each listener, with a burst of one second; the others are closed at once. */
-  connectionRatePerSecond: number
   /** From the accepted socket to the end of the PROXY header, TLS and WebSocket handshakes. */
   handshakeTimeoutMs: number
   /** TLS handshakes under way at a time on each listener; the others wait, unread. */
   handshakesMax: number
-  /** How often certificate files are looked at; default 10 s. */
-  certificateCheckMs?: number
-  /** Runs it as soon as there is time for another connection. Default: at once. */
-  pace?: (accept: () => void) => void
-  /** False: none of Node's internals (`handle.ts`). Default true. */
-  bareHandles?: boolean
 }
 
 /** An open listener. */

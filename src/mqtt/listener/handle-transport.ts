@@ -7,9 +7,9 @@
  * opening it costs (bench: `connect`, `idle`, `isolation storm`).
  */
 import { writeSync } from 'node:fs'
-import { Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
-import { type Handle, lastRead, shutDown } from './handle.ts'
+import { type Handle, lastRead, shutDown, socketOf } from './handle.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
@@ -45,10 +45,9 @@ export class HandleTransport extends SocketTransport {
       this.handleRead(length)
       return true
     }
-    const options = { handle: this.#handle, manualStart: true, onread: { buffer: readBuffer, callback } }
+    const socket = socketOf(this.#handle!, { buffer: readBuffer, callback })
     this.#handle = null
     this.#hasSocket = true
-    const socket = new Socket(options as ConstructorParameters<typeof Socket>[0])
     socket.on('close', this.#released)
     this.attach(socket)
     return socket

@@ -4,7 +4,7 @@
  * Node 20 to 26 have them alike; how a handle is written to differs between them, and is not used. Where one is missing, or
  * forbidden (`--permission`), the server's 'connection' event serves, with the same results.
  */
-import type { Server } from 'node:net'
+import { type OnReadOpts, type Server, Socket } from 'node:net'
 
 /** Connections that are here and not open yet. */
 const WAITING_MAX = 256
@@ -71,6 +71,12 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
     else accept()
   }
   return true
+}
+
+/** A socket that reads nothing until it is asked to. `onread` as for a socket that connects. */
+export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
+  const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
+  return new Socket(options as ConstructorParameters<typeof Socket>[0])
 }
 
 /** Within `onread`: the bytes that came, or an error of libuv, which the end of the stream is too. */

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import type { CertificateInfo } from './contract.ts'
+import type { CertificateInfo, Transport } from './contract.ts'
 import type { SocketTransport } from './socket-transport.ts'
 
 /** Why a connection never became a transport. */
@@ -13,16 +13,25 @@ export interface Origin {
   certificate: CertificateInfo | null
 }
 
+/** How a handshake ends. */
+export interface Outcome {
+  /** The transport's slots are to be set within the call. */
+  opened(transport: Transport, origin: Origin): void
+  /** Its socket is closed. */
+  failed(failure: HandshakeFailure, remoteAddress: string): void
+}
+
 /** What an accepted socket goes through before it carries MQTT: PROXY header, TLS, WebSocket, as the type needs. */
 export interface Handshake extends Origin {
   /** The accepted one, below TLS. */
   readonly socket: Socket
   /** Present where the accepted socket itself will carry MQTT. */
   readonly transport: SocketTransport | null
+  readonly outcome: Outcome
   /** What went wrong first; counted when the socket is closed. */
   failure: HandshakeFailure | null
   done: boolean
-  cancelTimeout: () => void
+  readonly cancelTimeout: () => void
 }
 
 /** Ends the handshake; the socket's close event does the rest. */

@@ -1,9 +1,11 @@
-import type { ConnectionHandler, Listener, ListenerContext, ListenerOptions } from './contract.ts'
-import { OpenListener } from './listener.ts'
+import type { ConnectionHandler, Listener, ListenerOptions } from './contract.ts'
+import { type ListenerContext, OpenListener } from './listener.ts'
 
 export { Admission } from './admission.ts'
 export type * from './contract.ts'
+export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
+export { Offload } from './offload/offload.ts'
 
 /**
  * Opens all listeners or none. `handler` gets each connection once it may speak MQTT; it must set the transport's

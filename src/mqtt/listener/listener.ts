@@ -1,32 +1,47 @@
 import { createServer, type Server, type Socket } from 'node:net'
-import type { WebSocket } from 'ws'
 import { BrokerError } from '../../base/errors.ts'
-import { TokenBucket } from './admission.ts'
+import type { Logger } from '../../base/logging.ts'
+import { type Admission, TokenBucket } from './admission.ts'
 import { type Credentials, loadCredentials, tenantOf, watchCertificates } from './certificates.ts'
 import type {
   ConnectionHandler,
   Listener,
-  ListenerContext,
   ListenerCounters,
   ListenerOptions,
   ListenerType,
+  StageContext,
   Transport,
 } from './contract.ts'
-import { type Handle, hookAccept } from './handle.ts'
+import { type Handle, hookAccept, socketOf } from './handle.ts'
 import { HandleTransport } from './handle-transport.ts'
-import { fail, type Handshake, type Origin, plainAddress } from './handshake.ts'
-import { readProxyHeader } from './proxy-stage.ts'
+import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
+import type { Port } from './offload/messages.ts'
+import type { Offload } from './offload/offload.ts'
 import { SocketTransport } from './socket-transport.ts'
-import { TlsStage } from './tls-stage.ts'
+import { Stages } from './stages.ts'
 import { clearUnixPath } from './unix-path.ts'
-import { WsStage } from './ws-stage.ts'
-import { WsTransport } from './ws-transport.ts'
 
 /** The kernel asks a silent peer whether it is still there: a client without keep-alive may have gone for ever. */
 const TCP_KEEPALIVE_SECONDS = 60
 const ERROR_LOG_MS = 10_000
 const nothing = () => {}
 const atOnce = (accept: () => void) => accept()
+
+export interface ListenerContext extends StageContext {
+  logger: Logger
+  /** Shared by all listeners of the process. */
+  admission: Admission
+  /** New connections a second on each listener, with a burst of one second; the others are closed at once. */
+  connectionRatePerSecond: number
+  /** Takes TLS clients that come in a rush. Default: this thread serves all. */
+  offload?: Pick<Offload, 'take'> | null
+  /** How often certificate files are looked at; default 10 s. */
+  certificateCheckMs?: number
+  /** Runs it as soon as there is time for another connection. Default: at once. */
+  pace?: (accept: () => void) => void
+  /** False: none of Node's internals (`handle.ts`). Default true. */
+  bareHandles?: boolean
+}
 
 /**
  * One open port. Each accepted socket passes, as its type needs: limits, PROXY header, TLS, WebSocket; what comes out
@@ -41,13 +56,14 @@ export class OpenListener implements Listener {
   readonly #handler: ConnectionHandler
   readonly #server: Server
   readonly #bucket: TokenBucket
-  readonly #handshakes = new Set<Handshake>()
-  #tls: TlsStage | null = null
-  #ws: WsStage | null = null
+  #stages: Stages | null = null
+  /** Null: without TLS. */
+  #tls: Port | null = null
   #endCertificateWatch = nothing
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
   readonly #onSocketClosed = () => this.#release()
+  readonly #outcome: Outcome = { opened: this.#opened.bind(this), failed: this.#failed.bind(this) }
 
   constructor(options: ListenerOptions, handler: ConnectionHandler, context: ListenerContext) {
     this.name = options.name
@@ -65,17 +81,12 @@ export class OpenListener implements Listener {
     if (type === 'tls' || type === 'wss') {
       const credentials = await loadCredentials(`mqtt.listeners.${name}`, tls)
       this.#note(credentials)
-      this.#tls = new TlsStage(this.#options, this.#context, credentials, (handshake, socket) =>
-        this.#afterTls(handshake, socket),
-      )
       const { clock, logger, certificateCheckMs: everyMs } = this.#context
       this.#endCertificateWatch = watchCertificates(tls, credentials.stamp, { name, clock, logger, everyMs }, () =>
         this.reloadCertificates(),
       )
     }
-    if (type === 'ws' || type === 'wss') {
-      this.#ws = new WsStage(this.#options, (handshake, ws, socket) => this.#afterWs(handshake, ws, socket))
-    }
+    this.#stages = new Stages(this.#options, this.#context, this.#tls?.credentials ?? null)
     if (type === 'unix') {
       if (path === null) throw this.#refuse('path: is needed with type unix: the file of the socket')
       await clearUnixPath(name, path)
@@ -98,7 +109,7 @@ export class OpenListener implements Listener {
     if (this.#tls === null) return
     try {
       const credentials = await loadCredentials(`mqtt.listeners.${this.name}`, this.#options.tls)
-      this.#tls.use(credentials)
+      this.#stages!.use(credentials)
       this.#note(credentials)
     } catch (error) {
       this.counters.certificateReloadsFailed++
@@ -113,15 +124,17 @@ export class OpenListener implements Listener {
     this.#endCertificateWatch()
     // The port is free at once. Node's own callback would wait for every open connection.
     this.#server.close()
-    for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted')
+    this.#stages?.abort()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
 
   // The way of a connection, in order.
 
-  #note({ expiresAtMs }: Credentials): void {
+  #note(credentials: Credentials): void {
+    const { clock, logger, handshakeTimeoutMs, handshakesMax } = this.#context
+    const { expiresAtMs } = credentials
+    this.#tls = { options: this.#options, limits: { handshakeTimeoutMs, handshakesMax }, credentials }
     this.counters.certificateExpiresAtMs = expiresAtMs
-    const { clock, logger } = this.#context
     if (expiresAtMs > clock.now()) return
     const ended = new Date(expiresAtMs).toISOString()
     logger.warn({ listener: this.name, ended }, 'The certificate has ended, and clients refuse it: replace its files')
@@ -136,7 +149,7 @@ export class OpenListener implements Listener {
       server.listen(type === 'unix' ? { path: path!, backlog } : { host, port, backlog }, () => {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
-        if (this.#readsDirectly && this.#context.bareHandles !== false) {
+        if (this.#context.bareHandles !== false) {
           const { pace = atOnce } = this.#context
           hookAccept(server, { pace, admit: () => this.#admit(), accepted: (handle) => this.#onHandle(handle) })
         }
@@ -150,30 +163,47 @@ export class OpenListener implements Listener {
     return this.type === 'tcp' || this.type === 'unix'
   }
 
+  /** Where Node's internals are not to be had. */
   #onConnection(socket: Socket): void {
     if (!this.#admit()) {
       socket.destroy()
       return
     }
+    if (this.type !== 'unix') socket.setKeepAlive(true, TCP_KEEPALIVE_SECONDS * 1000)
+    this.#onSocket(socket)
+  }
+
+  #onHandle(handle: Handle): void {
+    handle.setNoDelay?.(true)
+    handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
+    if (this.#offloads(handle)) return
+    if (!this.#readsDirectly) return this.#onSocket(socketOf(handle))
+    const peer: { address?: string; port?: number } = {}
+    handle.getpeername?.(peer)
+    const origin = this.#originOf(peer.address, peer.port)
+    const transport = new HandleTransport(handle, this.#onSocketClosed)
+    if (this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
+    else this.#begin(origin, transport.toSocket(), transport)
+  }
+
+  /** True: another process serves it. */
+  #offloads(handle: Handle): boolean {
+    const port = this.#tls
+    const { offload } = this.#context
+    if (port === null || !offload?.take({ port, handle, outcome: this.#outcome, released: this.#onSocketClosed }))
+      return false
+    this.counters.handshaking++
+    return true
+  }
+
+  #onSocket(socket: Socket): void {
     socket.on('error', nothing)
     socket.once('close', this.#onSocketClosed)
-    if (this.type !== 'unix') socket.setKeepAlive(true, TCP_KEEPALIVE_SECONDS * 1000)
     const origin = this.#originOf(socket.remoteAddress, socket.remotePort)
     const transport = this.#readsDirectly ? new SocketTransport() : null
     transport?.attach(socket)
     if (transport !== null && this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
     else this.#begin(origin, socket, transport)
-  }
-
-  #onHandle(handle: Handle): void {
-    const peer: { address?: string; port?: number } = {}
-    handle.getpeername?.(peer)
-    handle.setNoDelay?.(true)
-    handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
-    const origin = this.#originOf(peer.address, peer.port)
-    const transport = new HandleTransport(handle, this.#onSocketClosed)
-    if (this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
-    else this.#begin(origin, transport.toSocket(), transport)
   }
 
   /** True: it counts as open from now on. */
@@ -204,27 +234,22 @@ export class OpenListener implements Listener {
     transport.start()
   }
 
-  #afterProxy(handshake: Handshake): void {
-    if (this.#tls !== null) this.#tls.start(handshake)
-    else if (this.#ws !== null) this.#ws.start(handshake, handshake.socket)
-    else this.#complete(handshake, handshake.transport!)
+  #begin(origin: Origin, socket: Socket, transport: SocketTransport | null): void {
+    this.counters.handshaking++
+    this.#stages!.begin({ ...origin, socket, transport }, this.#outcome)
   }
 
-  #afterTls(handshake: Handshake, socket: Socket): void {
-    if (this.#ws !== null) return this.#ws.start(handshake, socket)
-    const transport = new SocketTransport()
-    transport.attach(socket)
-    this.#complete(handshake, transport)
-    transport.start()
+  #opened(transport: Transport, origin: Origin): void {
+    this.counters.handshaking--
+    // Its handshake was another process's.
+    if (this.#closed) transport.destroy()
+    else this.#hand(origin, transport)
   }
 
-  #afterWs(handshake: Handshake, ws: WebSocket, socket: Socket): void {
-    this.#complete(handshake, new WsTransport(ws, socket))
-  }
-
-  #complete(handshake: Handshake, transport: Transport): void {
-    this.#finish(handshake)
-    this.#hand(handshake, transport)
+  #failed(failure: HandshakeFailure, remoteAddress: string): void {
+    this.counters.handshaking--
+    this.counters[failure]++
+    this.#context.logger.debug({ listener: this.name, remoteAddress, failure }, 'A handshake failed')
   }
 
   #hand({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {
@@ -243,32 +268,6 @@ export class OpenListener implements Listener {
   #release(): void {
     this.counters.open--
     this.#context.admission.open--
-  }
-
-  // Unfinished handshakes.
-
-  #begin(origin: Origin, socket: Socket, transport: SocketTransport | null): void {
-    const handshake: Handshake = { ...origin, socket, transport, failure: null, done: false, cancelTimeout: nothing }
-    const { clock, handshakeTimeoutMs } = this.#context
-    handshake.cancelTimeout = clock.after(handshakeTimeoutMs, () => fail(handshake, 'handshakeTimeouts'))
-    this.#handshakes.add(handshake)
-    this.counters.handshaking++
-    socket.once('close', () => {
-      if (handshake.done) return
-      const failure = handshake.failure ?? 'handshakeAborted'
-      this.counters[failure]++
-      this.#finish(handshake)
-      const { remoteAddress } = handshake
-      this.#context.logger.debug({ listener: this.name, remoteAddress, failure }, 'A handshake failed')
-    })
-    if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
-    else this.#afterProxy(handshake)
-  }
-
-  #finish(handshake: Handshake): void {
-    handshake.done = true
-    handshake.cancelTimeout()
-    if (this.#handshakes.delete(handshake)) this.counters.handshaking--
   }
 
   // Errors and certificates.

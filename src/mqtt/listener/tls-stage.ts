@@ -5,7 +5,7 @@ import { Fifo } from '../../base/fifo.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
-import type { ListenerContext, ListenerOptions } from './contract.ts'
+import type { ListenerOptions, StageContext } from './contract.ts'
 import { fail, type Handshake } from './handshake.ts'
 
 /**
@@ -43,7 +43,7 @@ export class TlsStage {
   readonly #spoken = new Fifo<Handshake>()
   #turnEnds = false
 
-  constructor(options: ListenerOptions, context: ListenerContext, credentials: Credentials, next: Next) {
+  constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
     this.#clock = context.clock
     this.#handshakesMax = context.handshakesMax
     this.#requireClientCert = options.tls.requireClientCert
@@ -150,6 +150,8 @@ function keyOf(socket: Socket): string {
   return `${socket.localAddress} ${socket.localPort} ${socket.remoteAddress} ${socket.remotePort}`
 }
 
-function secureOptions({ cert, key, ca }: Credentials) {
-  return { cert, key, ...(ca === null ? {} : { ca }), ...tlsPolicy(process.versions.openssl) }
+function secureOptions({ cert, key, ca, ticketKeys }: Credentials) {
+  // Node would take the context from the command line, which differs between a node and its TLS processes.
+  const sessions = { ticketKeys, sessionIdContext: 'flockmq' }
+  return { cert, key, ...(ca === null ? {} : { ca }), ...sessions, ...tlsPolicy(process.versions.openssl) }
 }

@@ -1,4 +1,4 @@
-import { hostname, totalmem } from 'node:os'
+import { availableParallelism, hostname, totalmem } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
 import { API_URL_VARIABLE, CONFIG_FILE_VARIABLE, type LoadedConfig, loadConfig } from '../config/index.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -23,7 +23,7 @@ export function loadFlags(flags: ConfigFlags): LoadedConfig {
     file: flags.config ?? process.env[CONFIG_FILE_VARIABLE] ?? null,
     settings: settingsOf(flags),
     environment: process.env,
-    machine: { hostName: hostname(), memoryBytes: memoryBytes() },
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
   }
   try {
     return loadConfig(request)

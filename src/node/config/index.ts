@@ -26,6 +26,8 @@ export interface ConfigRequest {
 export interface Machine {
   hostName: string
   memoryBytes: number
+  /** That this process may run on. */
+  cores: number
 }
 
 export interface LoadedConfig {
@@ -34,6 +36,8 @@ export interface LoadedConfig {
   origins: Map<string, Source>
 }
 
+/** One for those who came back after the node's start, one for later storms. */
+const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'
 /** The environment's name for `--config`; no key of the configuration. */
 export const CONFIG_FILE_VARIABLE = 'FLOCKMQ_CONFIG'
@@ -122,6 +126,7 @@ function complete(config: Config, machine: Machine): Config {
   config.rpc.host ??= config.cluster.host
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
   config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))
+  config.mqtt.limits.tlsProcessesMax ??= machine.cores > 1 ? TLS_PROCESSES : 0
   for (const listener of Object.values(config.mqtt.listeners)) {
     listener.port ??= DEFAULT_PORTS[listener.type]
     if (listener.type === 'ws' || listener.type === 'wss') listener.path ??= '/mqtt'

@@ -46,6 +46,16 @@ export const LIMIT_OPTIONS = {
     sentence:
       'TLS handshakes under way at a time on each listener, each counted for a second at most; the others wait, unread.',
   },
+  tlsProcessesMax: {
+    type: 'integer',
+    default: null,
+    absent: '2, or 0 where the node has only one core',
+    min: 0,
+    max: 16,
+    unit: 'count',
+    sentence:
+      'Processes for TLS clients that come in a rush, so that their handshakes hold up no message; started when needed, 0 = never.',
+  },
   passwordHashesMax: {
     type: 'integer',
     default: 2,
@@ -70,7 +80,7 @@ export const LIMIT_OPTIONS = {
     min: 64 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Memory of the whole process (resident) above which no new connection is taken.',
+    sentence: 'Memory of the node and its TLS processes (resident) above which no new connection is taken.',
   },
   heldBytesMax: {
     type: 'integer',

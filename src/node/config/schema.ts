@@ -151,9 +151,10 @@ export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc'> & {
   rpc: Omit<Raw['rpc'], 'host'> & { host: string }
   mqtt: {
     listeners: Record<string, ListenerConfig>
-    limits: Omit<Raw['mqtt']['limits'], 'processBytesMax' | 'heldBytesMax'> & {
+    limits: Omit<Raw['mqtt']['limits'], 'processBytesMax' | 'heldBytesMax' | 'tlsProcessesMax'> & {
       processBytesMax: number
       heldBytesMax: number
+      tlsProcessesMax: number
     }
     flapping: Raw['mqtt']['flapping']
     rebalance: Raw['mqtt']['rebalance']

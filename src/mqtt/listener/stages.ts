@@ -1,0 +1,82 @@
+import type { Socket } from 'node:net'
+import type { Credentials } from './certificates.ts'
+import type { ListenerOptions, StageContext, Transport } from './contract.ts'
+import { fail, type Handshake, type Origin, type Outcome } from './handshake.ts'
+import { readProxyHeader } from './proxy-stage.ts'
+import { SocketTransport } from './socket-transport.ts'
+import { TlsStage } from './tls-stage.ts'
+import { WsStage } from './ws-stage.ts'
+import { WsTransport } from './ws-transport.ts'
+
+/** The way from an accepted socket to a transport, as a listener's type needs it: PROXY header, TLS, WebSocket. */
+export class Stages {
+  readonly #options: ListenerOptions
+  readonly #context: StageContext
+  readonly #tls: TlsStage | null
+  readonly #ws: WsStage | null
+  readonly #handshakes = new Set<Handshake>()
+
+  /** @param credentials null: without TLS */
+  constructor(options: ListenerOptions, context: StageContext, credentials: Credentials | null) {
+    this.#options = options
+    this.#context = context
+    this.#tls =
+      credentials &&
+      new TlsStage(options, context, credentials, (handshake, socket) => this.#afterTls(handshake, socket))
+    this.#ws =
+      options.type === 'ws' || options.type === 'wss'
+        ? new WsStage(options, (handshake, ws, socket) => this.#complete(handshake, new WsTransport(ws, socket)))
+        : null
+  }
+
+  /** Tells `outcome` one thing or the other, once. Its time runs since it was accepted. */
+  begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
+    const { clock, handshakeTimeoutMs } = this.#context
+    const leftMs = Math.max(0, Math.ceil(accepted.acceptedAtMs + handshakeTimeoutMs - clock.monotonic()))
+    const cancelTimeout = clock.after(leftMs, () => fail(handshake, 'handshakeTimeouts'))
+    const handshake: Handshake = { ...accepted, outcome, failure: null, done: false, cancelTimeout }
+    this.#handshakes.add(handshake)
+    handshake.socket.once('close', () => {
+      if (handshake.done) return
+      this.#finish(handshake)
+      outcome.failed(handshake.failure ?? 'handshakeAborted', handshake.remoteAddress)
+    })
+    if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
+    else this.#afterProxy(handshake)
+  }
+
+  /** For handshakes from now on. */
+  use(credentials: Credentials): void {
+    this.#tls?.use(credentials)
+  }
+
+  /** Drops those that are not finished. */
+  abort(): void {
+    for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted')
+  }
+
+  #afterProxy(handshake: Handshake): void {
+    if (this.#tls !== null) this.#tls.start(handshake)
+    else if (this.#ws !== null) this.#ws.start(handshake, handshake.socket)
+    else this.#complete(handshake, handshake.transport!)
+  }
+
+  #afterTls(handshake: Handshake, socket: Socket): void {
+    if (this.#ws !== null) return this.#ws.start(handshake, socket)
+    const transport = new SocketTransport()
+    transport.attach(socket)
+    this.#complete(handshake, transport)
+    transport.start()
+  }
+
+  #complete(handshake: Handshake, transport: Transport): void {
+    this.#finish(handshake)
+    handshake.outcome.opened(transport, handshake)
+  }
+
+  #finish(handshake: Handshake): void {
+    handshake.done = true
+    handshake.cancelTimeout()
+    this.#handshakes.delete(handshake)
+  }
+}
