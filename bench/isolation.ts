@@ -1,11 +1,11 @@
 /** `isolation`: how long messages of one tenant take while another one is at its limits, or storms with connects. */
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Argument, type Command } from 'commander'
-import { freePort, generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
-import { type Broker, startBroker, temporaryFolder } from './brokers/index.ts'
+import { generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
+import { type Broker, startBroker } from './brokers/index.ts'
+import { tlsListener, yieldTlsProcesses } from './brokers/tls.ts'
 import type { Stormed, StormOrder } from './generator/storm.ts'
 import { latencyOf, Probe, type Second } from './probe.ts'
 import { count, figure, table } from './report.ts'
@@ -20,10 +20,14 @@ interface Load {
   messages: number
   connects: number
   connections: number
+  /** TLS processes compete with the broker for its core. */
+  oneCore?: boolean
+  /** Further settings of the broker. */
+  set: string[]
 }
 
 /** Resolves when a window may begin, with what ends the noise and tells what the tenant got. */
-type Noise = (broker: Broker & { tlsPort: number }, tenant: string, load: Load) => Promise<() => Promise<string>>
+type Noise = (broker: Broker, tenant: string, load: Load) => Promise<() => Promise<string>>
 
 interface Windows {
   alone: Second[]
@@ -45,7 +49,7 @@ const goalRatio = 1.25
 const countedMin = 0.4
 const stormProgram = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
 
-const noises = { flood, storm: storm(false), crowd, 'tls-storm': storm(true) } satisfies Record<string, Noise>
+const noises = { flood, storm, crowd, 'tls-storm': storm } satisfies Record<string, Noise>
 type Name = keyof typeof noises
 
 export function isolationCommand(program: Command): void {
@@ -60,6 +64,8 @@ export function isolationCommand(program: Command): void {
     .option('--messages <n>', 'that the noisy tenant may publish a second', Number, 10_000)
     .option('--connects <n>', 'that it may make a second', Number, 100)
     .option('--connections <n>', 'that it may have', Number, 15_000)
+    .option('--one-core', 'TLS processes compete with the broker for its core, instead of getting what it leaves')
+    .option('--set <key=value>', 'setting of the broker, may be repeated', (one, all: string[]) => [...all, one], [])
     .action(async (chosen: Name[], load: Load) => {
       if (!mayGoFirst)
         process.stderr.write('Without root and taskset, other programs of this machine add to the times\n')
@@ -73,24 +79,29 @@ export function isolationCommand(program: Command): void {
 
 /** Windows take turns, as what the host itself does to a p99 changes from minute to minute. */
 async function measure(name: Name, load: Load): Promise<Windows> {
-  const tlsPort = await freePort()
+  const secure = name === 'tls-storm' ? await tlsListener() : null
   const set = [
     ...rates('noisy', load, 1),
     ...rates('warm', load, warmTimes),
     `tenants.crowded.connectionsMax=${load.connections}`,
-    ...(name === 'tls-storm' ? tlsListener(tlsPort) : []),
+    // As where it has more than the one core that it is kept on here.
+    ...(secure === null ? [] : [...secure.set, 'mqtt.limits.tlsProcessesMax=2']),
+    ...load.set,
   ]
   const broker = await startBroker({
     ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set, first: true },
   })
+  // Of both tenants.
+  const target = secure === null ? broker.target : { ...broker.target, port: secure.port, tls: true }
   const letSleep = keepAwake()
   let probe: Probe | null = null
   try {
-    probe = await Probe.start(broker.target)
+    probe = await Probe.start(target)
     const windows: Windows = { alone: [], beside: [], got: '' }
     for (let round = -load.warmup; round < load.rounds; round++) {
       const alone = await probe.measure(load.seconds)
-      const end = await noises[name]({ ...broker, tlsPort }, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
+      const end = await noises[name]({ ...broker, target }, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
+      if (secure !== null && !load.oneCore) yieldTlsProcesses(target.pid)
       const beside = await probe.measure(load.seconds)
       windows.got = await end()
       const p99s = `p99 ${figure(latencyOf(beside)!.p99 / 1000)} ms, alone ${figure(latencyOf(alone)!.p99 / 1000)}`
@@ -111,15 +122,6 @@ function rates(tenant: string, { messages, connects }: Load, times: number): str
     `tenants.${tenant}.inboundMessagesPerSecondMax=${messages * times}`,
     `tenants.${tenant}.connectsPerSecondMax=${connects * times}`,
   ]
-}
-
-/** With a key of P-256, made by openssl. */
-function tlsListener(port: number): string[] {
-  const folder = temporaryFolder('tls')
-  const [cert, key] = [`${folder}/cert.pem`, `${folder}/key.pem`]
-  const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost'.split(' ')
-  execFileSync('openssl', [...request, '-out', cert, '-keyout', key], { stdio: 'pipe' })
-  return ['type=tls', `port=${port}`, `tls.cert=${cert}`, `tls.key=${key}`].map((it) => `mqtt.listeners.secure.${it}`)
 }
 
 function rowOf(name: Name, { alone, beside, got }: Windows): string[] {
@@ -157,14 +159,11 @@ async function flood(broker: Broker, tenant: string, { seconds }: Load) {
 }
 
 /** Clients that connect, and connect again, whatever they are told. */
-function storm(tls: boolean): Noise {
-  return async (broker, tenant) => {
-    const target = tls ? { ...broker.target, port: broker.tlsPort } : broker.target
-    const end = await connect({ target, tls, username: `${tenant}/bench`, clients: stormingClients, stay: false })
-    return async () => {
-      const { accepted, refused, seconds } = await end()
-      return `${count(accepted / seconds)} connects/s accepted, ${count(refused / seconds)} refused`
-    }
+async function storm({ target }: Broker, tenant: string) {
+  const end = await connect({ target, username: `${tenant}/bench`, clients: stormingClients, stay: false })
+  return async () => {
+    const { accepted, refused, seconds } = await end()
+    return `${count(accepted / seconds)} connects/s accepted, ${count(refused / seconds)} refused`
   }
 }
 

@@ -152,6 +152,7 @@ function loadOptions(command: Command): Command {
     .option('--sessions <n>', 'absent sessions (offline-acks, offline-fan-out, long, restart)', positive)
     .option('--queue-bytes <n>', 'payload in queues at which sessions come back (long)', positive)
     .option('--will', 'CONNECT with a will')
+    .option('--tls', 'clients with TLS, of FlockMQ or an external broker; needs openssl')
 }
 
 function brokerOptions(command: Command): Command {
@@ -168,7 +169,7 @@ function brokerOptions(command: Command): Command {
 
 function specOf(scenario: ScenarioName, given: Given): Spec {
   const { version, qos, payload, connections, inFlight, rate, seconds, warmup } = given
-  const { onePerSegment, group, filters, messages, sessions, queueBytes, will } = given
+  const { onePerSegment, group, filters, messages, sessions, queueBytes, will, tls } = given
   const all = {
     version,
     qos,
@@ -185,6 +186,7 @@ function specOf(scenario: ScenarioName, given: Given): Spec {
     sessions,
     queueBytes,
     will,
+    tls,
   }
   return completeSpec(scenario, Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined)))
 }

@@ -2,6 +2,7 @@
 import { fileURLToPath } from 'node:url'
 import { generatorCore, startPinned } from './brokers/child.ts'
 import { type Broker, type BrokerOptions, startBroker, unsupported } from './brokers/index.ts'
+import { tlsListener } from './brokers/tls.ts'
 import { watchEventLoop } from './event-loop.ts'
 import type { Order, Report } from './generator/main.ts'
 import { cpuMicros, rssMib } from './proc.ts'
@@ -28,11 +29,14 @@ export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line:
     const log = (text: string) => process.stderr.write(`${text}\n`)
     return { broker: options.name, spec, rssMib: null, ...(await measureRestart(options, spec, log)) }
   }
-  const broker = await startBroker({ ...options, allCores: sharingScenarios.includes(spec.scenario) })
+  const secure = spec.tls && options.name === 'flockmq' ? await tlsListener() : null
+  const set = [...(secure?.set ?? []), ...options.set]
+  const broker = await startBroker({ ...options, set, allCores: sharingScenarios.includes(spec.scenario) })
+  const target = { ...broker.target, port: secure?.port ?? broker.target.port, tls: spec.tls }
   try {
     const memory = watchMemory(broker.target.pid)
     const loop = spec.scenario === 'flood' ? watchEventLoop(broker, spec) : null
-    const measured = await generate(broker, spec, (line) => {
+    const measured = await generate({ target }, spec, (line) => {
       loop?.onLine(line)
       onLine(line)
     }).finally(() => clearInterval(memory.timer))

@@ -68,6 +68,8 @@ export interface Spec {
   queueBytes: number
   /** CONNECT carries a will (`connect`, `idle`). */
   will: boolean
+  /** Clients come with TLS. */
+  tls: boolean
   /** Which nodes of a cluster clients go to. */
   placing: Placing
   /** Of FlockMQ; empty: its default one. */
@@ -98,6 +100,8 @@ export interface Target {
   apiPort: number
   /** Where the broker keeps its data; null when unknown. */
   folder: string | null
+  /** That port is one with TLS. Default false. */
+  tls?: boolean
   /** The other nodes of its cluster. */
   others?: readonly Target[]
 }
@@ -167,6 +171,7 @@ const common: Omit<Spec, 'scenario'> = {
   sessions: 256,
   queueBytes: 1e9,
   will: false,
+  tls: false,
   placing: 'one',
   tenant: '',
 }

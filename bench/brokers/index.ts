@@ -67,6 +67,9 @@ const listenTimeoutMs = 15_000
 
 /** Why the broker cannot run the spec; null when it can. */
 export function unsupported(name: BrokerName, spec: Spec): string | null {
+  if (spec.tls && (!['flockmq', 'external'].includes(name) || ['start', 'restart'].includes(spec.scenario))) {
+    return 'TLS is for FlockMQ or an external broker, while it runs'
+  }
   if (name === 'aedes' && spec.scenario === 'shared') return 'aedes has no shared subscriptions'
   if (name === 'aedes' && spec.version === 5) return 'aedes does not speak MQTT 5.0'
   if (

@@ -31,9 +31,9 @@ export function linkOptions(
   i = 0,
 ): LinkOptions {
   const nodes = [target, ...(target.others ?? [])]
-  const { host, port } = nodes[placeOf(spec.placing, role, i, nodes.length)]!
+  const { host, port, tls = false } = nodes[placeOf(spec.placing, role, i, nodes.length)]!
   const user = spec.tenant === '' ? {} : { username: `${spec.tenant}/bench` }
-  return { host, port, version: spec.version, clientId: `${run}${name}`, ...user }
+  return { host, port, tls, version: spec.version, clientId: `${run}${name}`, ...user }
 }
 
 /** Runs `task` for each item, at most 64 at a time. */

@@ -202,7 +202,8 @@ export class Link implements Received {
     slabEnd = 0
     const socket = this.#socket
     if (!socket || socket.destroyed) return
-    if (socket.writableLength > 0) {
+    // With TLS no write is over within its call.
+    if (socket.writableLength > 0 || this.options.tls === true) {
       socket.write(Buffer.from(output))
       return
     }

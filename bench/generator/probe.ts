@@ -29,8 +29,8 @@ class Subscriber extends Link {
 }
 
 process.once('disconnect', () => process.exit(1))
-process.once('message', async ({ host, port }: Target) => {
-  const options = { host, port, version: 4, username: 'quiet/bench' } as const
+process.once('message', async ({ host, port, tls = false }: Target) => {
+  const options = { host, port, tls, version: 4, username: 'quiet/bench' } as const
   const publisher = new Publisher({ ...options, clientId: 'publisher' })
   const subscriber = new Subscriber({ ...options, clientId: 'subscriber' })
   await Promise.all([publisher.open(), subscriber.open()])

@@ -8,7 +8,6 @@ export interface StormOrder {
   clients: number
   /** True: each connects once, and the order is answered when all have. False: again and again, whatever it is told. */
   stay: boolean
-  tls?: boolean
 }
 
 /** What there was since the order. */
@@ -48,7 +47,7 @@ async function gather(order: StormOrder, first: number): Promise<void> {
   for (let i = first; i < order.clients; i += underWay) await open(order, i)
 }
 
-async function open({ target: { host, port }, username, tls = false }: StormOrder, i: number): Promise<Link> {
+async function open({ target: { host, port, tls = false }, username }: StormOrder, i: number): Promise<Link> {
   // Loopback has 28,000 ports per source address, and a closed one rests for a minute.
   const localAddress = `127.0.1.${1 + (i % 200)}`
   const link = new Link({ host, port, localAddress, version: 4, clientId: `storm${i}`, username, tls })
