@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../src/base/clock.ts'
+import { bridge } from '../../../../src/mqtt/listener/offload/bridge.ts'
 import { Channel } from '../../../../src/mqtt/listener/offload/channel.ts'
 import { PAYLOAD_BYTES_MAX, type Stream, WINDOW_BYTES } from '../../../../src/mqtt/listener/offload/stream.ts'
 import { LINGER_MS } from '../../../../src/mqtt/listener/socket-transport.ts'
@@ -196,6 +197,22 @@ test('who is paused hears of the end behind the last bytes, however much later, 
   rig.settle()
   expect([node.hasAllOf(client), node.told]).toEqual([true, ['released', 'closed ECONNRESET']])
   expect(rig.channels.map(({ streams }) => streams)).toEqual([0, 0])
+})
+
+test('through a bridge, what one side does not take stays with the other, not in between', () => {
+  const rig = new Rig()
+  const [client, socket] = rig.open()
+  const [inProcess, node] = rig.open()
+  bridge(socket.stream, inProcess.stream)
+  for (const end of [client, node]) {
+    end.pause()
+    end.write(Buffer.concat(Array(4).fill(NOISE)))
+  }
+  rig.settle()
+  for (const { stream } of [client, node]) expect(stream.writableBytes).toBeGreaterThan(3 * NOISE.length)
+  for (const end of [client, node]) end.pause(false)
+  rig.settle()
+  expect([client.hasAllOf(node), node.hasAllOf(client)]).toEqual([true, true])
 })
 
 test('an end that nobody takes does not wait for ever', () => {

@@ -275,6 +275,19 @@ describe('the processes', () => {
     expect([offload.processes, errors()]).toEqual([[], []])
   })
 
+  test('a stop waits for the last bytes of clients, not for handshakes', async () => {
+    const { listener, fillUp, join, offload, errors } = await start()
+    await fillUp()
+    const { client, node } = await join()
+    const silent = dial(listener)
+    await until(() => listener.counters.handshaking === 1)
+    node.transport.end(Buffer.alloc(2 ** 20))
+    await offload.stop()
+    await until(() => client.closed && silent.closed)
+    expect([client.bytes, offload.processes, errors()]).toEqual([2 ** 20, [], []])
+    expect(listener.counters).toMatchObject({ open: 0, handshaking: 0 })
+  })
+
   test('a program that has changed since the start is not started', async () => {
     const program = join(temporaryFolder(), 'main.js')
     const rig = await start({ program })
