@@ -3,8 +3,7 @@
  *
  *     frame = stream u32 LE | kind u8 | length u24 LE | payload
  *
- * Hot path: all frames of a turn are copied into one slab and written with one call, so that a message through here costs the
- * node less than one through a socket of its own (bench: `pairs --tls`).
+ * Hot path: all frames of a turn are copied into one slab and written with one call (bench: `pairs --tls`).
  */
 import type { Clock } from '../../../base/clock.ts'
 import type { Slot } from '../../../base/roster.ts'
@@ -39,8 +38,10 @@ export class Channel implements Carrier {
   #start = 0
   #end = 0
   #scheduled = false
+  /** All that is handed on lies here. A view of the pipe's own chunk would keep that alive for as long as a client is silent. */
+  readonly #input = Buffer.allocUnsafeSlow(SLAB_BYTES)
   /** The beginning of a frame. */
-  #rest = EMPTY
+  #inputBytes = 0
   readonly #onTurn = () => {
     this.#scheduled = false
     this.#flush()
@@ -131,19 +132,31 @@ export class Channel implements Carrier {
   }
 
   #read(chunk: Buffer): void {
-    const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
+    for (let from = 0; from < chunk.length; ) {
+      const copied = chunk.copy(this.#input, this.#inputBytes, from)
+      from += copied
+      const length = this.#inputBytes + copied
+      const taken = this.#takeFrames(length)
+      this.#input.copyWithin(0, taken, length)
+      this.#inputBytes = length - taken
+    }
+  }
+
+  /** Returns the bytes of those that were whole. */
+  #takeFrames(length: number): number {
+    const input = this.#input
     let at = 0
-    while (at + HEADER_BYTES <= bytes.length) {
-      const end = at + HEADER_BYTES + (bytes.readUInt32LE(at + 4) >>> 8)
-      if (end > bytes.length) break
-      const id = bytes.readUInt32LE(at)
-      const kind = bytes[at + 4]!
-      const payload = bytes.subarray(at + HEADER_BYTES, end)
+    while (at + HEADER_BYTES <= length) {
+      const end = at + HEADER_BYTES + (input.readUInt32LE(at + 4) >>> 8)
+      if (end > length) break
+      const id = input.readUInt32LE(at)
+      const kind = input[at + 4]!
+      const payload = input.subarray(at + HEADER_BYTES, end)
       at = end
       if (kind === KIND.NOTE) this.#noted(id, JSON.parse(payload.toString()))
       // Of a stream that is closed here, frames may still be on their way.
       else this.#streams.get(id)?.item?.receive(kind, payload)
     }
-    this.#rest = at === bytes.length ? EMPTY : Buffer.from(bytes.subarray(at))
+    return at
   }
 }

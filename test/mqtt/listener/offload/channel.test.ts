@@ -152,6 +152,18 @@ test('all streams of a turn share one write', () => {
   expect(rig.pipes[0].writes).toBe(1)
 })
 
+test('whoever keeps its last view keeps no memory of its own alive', () => {
+  const rig = new Rig()
+  const kept = new Set<ArrayBufferLike>()
+  for (let i = 0; i < 10; i++) {
+    const [writer, reader] = rig.open()
+    reader.stream.onData = ({ buffer }) => kept.add(buffer)
+    writer.write(NOISE)
+    rig.settle()
+  }
+  expect(kept.size).toBe(1)
+})
+
 test.each([
   [1_000_000, WINDOW_BYTES + PAYLOAD_BYTES_MAX],
   [1, 1_100],
