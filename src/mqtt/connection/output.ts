@@ -69,6 +69,8 @@ export class Output {
   #closed = false
   /** Writes since the transport had sent everything. */
   #writesWaiting = 0
+  /** The last slab was not taken at once. With TLS none ever is. */
+  #waited = false
 
   constructor(sink: Sink, queue: FlushQueue, traffic: Pick<Traffic, 'bytesWritten'> = { bytesWritten: 0 }) {
     this.traffic = traffic
@@ -189,9 +191,10 @@ export class Output {
     const slab = this.buffer!
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
     // Behind what waits this will wait too: a slab for each small packet would hold a hundred times its bytes.
-    const copied = this.unsentBytes > 0 && bytes.length <= slab.length / 2
+    const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
     sink.write(copied ? Buffer.from(bytes) : bytes)
     this.unsentBytes = sink.writableBytes
+    this.#waited = this.unsentBytes > 0
     this.buffer = null
     this.#length = 0
     // The kernel holds a copy: the slab is free. Otherwise the transport owns it until it is sent.

@@ -96,6 +96,26 @@ describe('output', () => {
     expect(String(sink.bytes)).toBe('ab'.repeat(10_021))
   })
 
+  test('a transport that takes nothing within the call, as one with TLS, does not cost a slab a write', () => {
+    const queue = new FlushQueue(() => {})
+    const held = new Set<ArrayBufferLike>()
+    const sink = {
+      writableBytes: 0,
+      write({ buffer, length }: Buffer) {
+        held.add(buffer)
+        this.writableBytes = length
+        return true
+      },
+    }
+    const output = new Output(sink, queue)
+    for (let i = 0; i < 100; i++) {
+      output.append(Buffer.alloc(30), 0, 30)
+      queue.flush()
+      sink.writableBytes = 0
+    }
+    expect(held.size).toBeLessThanOrEqual(3)
+  })
+
   test('a lone shared packet is not copied', () => {
     const { output, sink, turn } = setup()
     const packet = Buffer.from('shared')
