@@ -240,10 +240,15 @@ test('retained messages carry the identifier of the subscription that asked for 
 test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] a retained message expires', async () => {
   const root = name()
   const publisher = await h.connect()
-  await publisher.publish(`${root}/short`, 'short', { qos: 1, retain: true, properties: { messageExpiry: 1 } })
   await publisher.publish(`${root}/long`, 'long', { qos: 1, retain: true, properties: { messageExpiry: 100 } })
-  const early = await h.subscriber(`${root}/short`, 0)
-  await early.receive({ payload: 'short' })
+  const early = async (): Promise<string[]> => {
+    const sentAtMs = Date.now()
+    await publisher.publish(`${root}/short`, 'short', { qos: 1, retain: true, properties: { messageExpiry: 1 } })
+    const found = await retained(5, `${root}/short`)
+    // With a slow disk its second is over before it is asked for, which tells nothing.
+    return found.length === 0 && Date.now() - sentAtMs >= 1_000 ? early() : found
+  }
+  expect(await early()).toEqual(['short'])
   await elapse(1600)
   expect(await retained(5, `${root}/#`)).toEqual(['long'])
   const late = await h.subscriber(`${root}/long`, 0)
