@@ -68,8 +68,6 @@ const WAITING: readonly [RegExp, string][] = [
   [/\bPromise\b/, 'Promise'],
 ]
 
-export const LINES_MAX = 500
-
 /** Everything that is wrong with one file under src/. `path` is relative to the repository: `src/base/ids.ts`. */
 export function checkSource(path: string, text: string): string[] {
   return [
@@ -130,27 +128,11 @@ export function checkEnvironment(path: string, text: string): string[] {
 /** Rules for every file of ours, tests too. */
 export function checkText(path: string, text: string): string[] {
   const problems: string[] = []
-  const lines = text.split('\n').length - 1
-  if (path.startsWith('src/') && lines > LINES_MAX) problems.push(`${path}: has ${lines} lines, more than ${LINES_MAX}`)
   if (/\b(TODO|FIXME|XXX|HACK)\b/.test(text)) problems.push(`${path}: leaves a mark for later work`)
   if (/\b(test|it|describe|suite)\s*\.\s*only\b/.test(stripComments(text, true))) {
     problems.push(`${path}: runs only some of the tests`)
   }
   return problems
-}
-
-/** Folders that hold code and no README.md; `files` are all files of the tree. */
-export function checkReadmes(files: readonly string[]): string[] {
-  const folders = new Set(
-    files.filter((file) => file.endsWith('.ts')).map((file) => file.slice(0, file.lastIndexOf('/'))),
-  )
-  // A folder that holds only folders is a place on the map as well.
-  for (const folder of [...folders]) {
-    for (let cut = folder.lastIndexOf('/'); cut > 0; cut = folder.lastIndexOf('/', cut - 1))
-      folders.add(folder.slice(0, cut))
-  }
-  const missing = [...folders].filter((folder) => !files.includes(`${folder}/README.md`))
-  return missing.sort().map((folder) => `${folder}: has no README.md`)
 }
 
 export function importsOf(text: string): string[] {

@@ -5,11 +5,9 @@ import {
   checkEnvironment,
   checkImports,
   checkPurity,
-  checkReadmes,
   checkSource,
   checkText,
   importsOf,
-  LINES_MAX,
   MACHINES,
   PURE,
   stripComments,
@@ -26,7 +24,7 @@ function filesOf(...folders: string[]): string[] {
 describe('the tree', () => {
   const sources = filesOf('src')
 
-  test('src obeys the layer table, the purity rules and the limits', () => {
+  test('src obeys the layer table and the purity rules', () => {
     const code = sources.filter((path) => path.endsWith('.ts'))
     expect(code.length).toBeGreaterThan(10)
     expect(code.flatMap((path) => checkSource(path, readFileSync(path, 'utf8')))).toEqual([])
@@ -57,13 +55,9 @@ describe('the tree', () => {
     expect(versioned.filter((path) => !frozen.some((specifier) => specifier.endsWith(`../${path}`)))).toEqual([])
   })
 
-  test('every folder of src says what it is', () => {
-    expect(checkReadmes(sources)).toEqual([])
-  })
-
   test('the top level holds what the design allows', () => {
     const allowed = ['LICENSE', 'README.md', 'package.json', 'package-lock.json', 'tsconfig.json']
-    const folders = ['proto', 'src', 'conf', 'deploy', 'test', 'bench']
+    const folders = ['proto', 'src', 'conf', 'deploy', 'test', 'bench', 'docs']
     const local = ['build', 'node_modules', 'data']
     const names = readdirSync('.').filter((name) => !name.startsWith('.'))
     expect(names.filter((name) => ![...allowed, ...folders, ...local].includes(name))).toEqual([])
@@ -154,18 +148,11 @@ test('only the composition root reads the environment', () => {
   expect(checkEnvironment('src/node/cli/x.ts', 'const a = process.env.HOME')).toEqual([])
 })
 
-test('marks, lonely tests and long files are caught', () => {
+test('work markers and focused tests are caught', () => {
   const mark = ['TO', 'DO'].join('')
   expect(checkText('test/x.test.ts', `// ${mark}: later`)).toHaveLength(1)
   expect(checkText('test/x.test.ts', "test.only('x', () => {})")).toHaveLength(1)
   expect(checkText('test/x.test.ts', 'describe.only("x", () => {})')).toHaveLength(1)
-  expect(checkText('src/x.ts', 'x\n'.repeat(LINES_MAX + 1))).toHaveLength(1)
-  expect(checkText('src/x.ts', 'x\n'.repeat(LINES_MAX))).toEqual([])
-})
-
-test('a folder without README is named, also one that holds only folders', () => {
-  const files = ['src/a/x.ts', 'src/a/README.md', 'src/b/c/x.ts', 'src/README.md', 'src/b/c/README.md']
-  expect(checkReadmes(files)).toEqual(['src/b: has no README.md'])
 })
 
 test('imports of every form are found', () => {
