@@ -1,9 +1,16 @@
+import { uptime } from 'node:os'
+
 /** Where time comes from. Machines get a `now` argument; only hosts hold a Clock. */
 export interface Clock {
   /** Wall clock, milliseconds since 1970. May jump. */
   now(): number
   /** Monotonic clock, milliseconds from an arbitrary start. Never goes back. */
   monotonic(): number
+  /**
+   * Total milliseconds that the machine has been suspended and that `monotonic` did not count. A step of the wall clock
+   * does not change it. Absent on a clock that is never suspended.
+   */
+  suspendedMs?(): number
   /** Calls back once, `delayMs` later at the earliest. The returned function cancels it. */
   after(delayMs: number, callback: () => void): () => void
 }
@@ -23,10 +30,34 @@ export function randomName(random: Random, length: number): string {
   return name
 }
 
+/** A change of the wall clock against the monotonic clock below this is rounding. */
+const OFFSET_NOISE_MS = 10
+
+/**
+ * Measures suspended time on Linux, where the monotonic clock stops during a suspend and the uptime (CLOCK_BOOTTIME) does
+ * not. Reading the uptime costs a file read, so it is read only after the wall clock has moved against the monotonic
+ * clock, which every resume causes. On macOS and Windows the monotonic clock counts suspended time itself.
+ */
+function suspendMeter(): () => number {
+  if (process.platform !== 'linux') return () => 0
+  // The clocks are read in an order in which a pause between two readings can only lower the result.
+  const baseMs = -performance.now() + uptime() * 1_000
+  let offsetMs = Date.now() - performance.now()
+  let totalMs = 0
+  return () => {
+    const currentMs = Date.now() - performance.now()
+    if (Math.abs(currentMs - offsetMs) < OFFSET_NOISE_MS) return totalMs
+    offsetMs = currentMs
+    totalMs = Math.max(totalMs, uptime() * 1_000 - performance.now() - baseMs)
+    return totalMs
+  }
+}
+
 /** The process's own clock. Its timers do not keep the process alive. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
+  suspendedMs: suspendMeter(),
   after: (delayMs, callback) => {
     const timer = setTimeout(callback, delayMs)
     timer.unref()

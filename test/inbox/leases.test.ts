@@ -21,6 +21,11 @@ function range(id: string, version: number, start?: string, end?: string, store 
 /** Wall clock and monotonic one may part. */
 class Clocks extends TestClock {
   jumpedMs = 0
+  sleptMs = 0
+
+  suspendedMs(): number {
+    return this.sleptMs
+  }
 
   override monotonic(): number {
     return super.monotonic() - this.jumpedMs
@@ -145,8 +150,20 @@ describe('a front end', () => {
     front.owns('c', 'x')
     front.clock.nowMs += 20_000
     front.clock.jumpedMs += 20_000
+    front.clock.sleptMs += 20_000
     front.leases.tick()
     expect(front.lost).toEqual(['c'])
+  })
+
+  test.each([5_000, -5_000, 86_400_000])('keeps its connections when the wall clock steps by %i ms', (stepMs) => {
+    const front = new Front()
+    front.grant()
+    front.owns('c', 'x')
+    front.clock.nowMs += stepMs
+    front.clock.jumpedMs += stepMs
+    front.leases.tick()
+    expect(front.lost).toEqual([])
+    expect(front.leases.held).toBe(1)
   })
 
   test('attaches wait for a lease, and are refused where none comes', async () => {

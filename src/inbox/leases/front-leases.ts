@@ -32,8 +32,8 @@ interface Heard {
 
 /** Beside heartbeats: who has answered is asked alone, for so long. */
 const HEARD_MS = 2_500
-/** The wall clock went on and the monotonic one did not: the machine slept. */
-const SLEPT_MS = 3_000
+/** A longer suspend of the machine invalidates the leases. A shorter one fits in the time reserved for closing. */
+const SLEPT_MS = 500
 const FIRST_KEY = new Uint8Array(0)
 
 /** The front end's side of node leases: from all ranges of `inbox`, for its clients' sessions may be in any. */
@@ -55,13 +55,13 @@ export class FrontLeases implements LeaseWatch {
   /** What was entered, by range; null = under way. */
   readonly #entered = new Map<string, number | null>()
   #waiting: { key: Uint8Array; done: () => void }[] = []
-  /** Of the wall clock to the monotonic one, in ms. */
-  #offsetMs: number
+  /** The clock's total suspended time at the last tick. */
+  #suspendedMs: number
 
   constructor(options: FrontLeasesOptions) {
     this.#options = options
     this.#machine = new NodeHolder(options.node, options.incarnations.next())
-    this.#offsetMs = this.#clockOffset()
+    this.#suspendedMs = options.clock.suspendedMs?.() ?? 0
     options.ports.attach((from, range, message) => {
       if (message.type === 'answer') this.#answered(from, range, message.answer)
       else if (message.type === 'ask')
@@ -260,16 +260,11 @@ export class FrontLeases implements LeaseWatch {
   }
 
   #slept(): boolean {
-    const offsetMs = this.#clockOffset()
-    const slept = offsetMs - this.#offsetMs > SLEPT_MS
-    this.#offsetMs = offsetMs
+    const suspendedMs = this.#options.clock.suspendedMs?.() ?? 0
+    const slept = suspendedMs - this.#suspendedMs > SLEPT_MS
+    this.#suspendedMs = suspendedMs
     if (slept) this.#options.slept()
     return slept && !this.#options.ports.lonely()
-  }
-
-  #clockOffset(): number {
-    const { clock } = this.#options
-    return clock.now() - clock.monotonic()
   }
 
   #nowMs(): number {

@@ -26,7 +26,7 @@ export interface LeasedSpan {
   untilMs: number
 }
 
-/** The wall clock went on by so much more than the monotonic one: the machine slept. What else moves it does no harm. */
+/** A longer suspend of the machine invalidates the leases. */
 const SLEPT_MS = 20
 /** Between two looks at what time brings, at least: what is due together goes in one frame. */
 const LOOK_MS_MIN = 20
@@ -49,8 +49,8 @@ export class MatchLeases implements MetricSource {
   readonly #replicas = new Map<string, LeasedReplica>()
   readonly #listeners: (() => void)[] = []
   readonly #held = new Histogram(HELD_SECONDS)
-  /** Wall clock less monotonic, as of the last look. */
-  #aheadMs: number
+  /** The clock's total suspended time when it was last read. */
+  #suspendedMs: number
   #incarnation: number
   #nextMs = Number.POSITIVE_INFINITY
   #stopTimer: (() => void) | null = null
@@ -62,7 +62,7 @@ export class MatchLeases implements MetricSource {
   constructor(options: MatchLeasesOptions) {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
-    this.#aheadMs = clock.now() - clock.monotonic()
+    this.#suspendedMs = clock.suspendedMs?.() ?? 0
     // Above it is counted: what another process, or another replica of the range here, was granted is nobody's.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#home = {
@@ -90,9 +90,9 @@ export class MatchLeases implements MetricSource {
   now(): number {
     const { clock } = this.#options
     const nowMs = clock.monotonic()
-    const aheadMs = clock.now() - nowMs
-    const slept = aheadMs - this.#aheadMs > SLEPT_MS
-    this.#aheadMs = aheadMs
+    const suspendedMs = clock.suspendedMs?.() ?? 0
+    const slept = suspendedMs - this.#suspendedMs > SLEPT_MS
+    this.#suspendedMs = suspendedMs
     if (slept) this.#doubt(nowMs)
     return nowMs
   }

@@ -56,6 +56,7 @@ export class MatchRig {
         clock: (clock, store) => ({
           ...clock,
           monotonic: () => clock.monotonic() - (this.#slept.get(store) ?? 0),
+          suspendedMs: () => this.#slept.get(store) ?? 0,
         }),
         loses: (from, to, range) => this.loses?.range === range && [from, to].includes(this.loses.store),
       },
