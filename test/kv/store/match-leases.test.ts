@@ -189,22 +189,23 @@ test('from its freeze on a range is matched only while its left neighbour has a 
   expect(held()).toEqual([['right', false]])
 })
 
-test('where the wall clock went on and the monotonic one did not, no lease counts any more', () => {
+test('a suspend of the machine invalidates the leases, and a step of the wall clock does not', () => {
   const world = new World({ seed: 1 })
+  let suspendedMs = 0
+  const clock = { ...world.clock, suspendedMs: () => suspendedMs }
   const leases = new MatchLeases({
-    ...{ name: 'n1', clock: world.clock, random: seededRandom(1), log: silentLogger, send: () => {} },
+    ...{ name: 'n1', clock, random: seededRandom(1), log: silentLogger, send: () => {} },
   })
   const replica = fake('all', [])
   leases.watch(replica as unknown as WatchedReplica).ledBy()
   leases.want()
   const held = () => leases.now() < leases.spans()[0]!.untilMs
   expect(held()).toBe(true)
-  // An adjustment, or the hand of an operator that sets it back, is no sleep.
-  world.jumpWallClock(10)
+  world.jumpWallClock(5_000)
   expect(held()).toBe(true)
   world.jumpWallClock(-5_000)
   expect(held()).toBe(true)
-  world.jumpWallClock(40)
+  suspendedMs += 40
   expect(held()).toBe(false)
 })
 
