@@ -17,6 +17,8 @@ export const LAYERS: readonly (readonly string[])[] = [
 ]
 /** Files that TypeScript imports although they are JavaScript: a worker thread loads them too, without a loader. */
 const PLAIN: readonly string[] = [
+  'src/base/sync-directory.js',
+  'src/kv/engine/disk/disk-space.js',
   'src/kv/engine/disk/layout.js',
   'src/kv/engine/lmdb/environment.js',
   'src/kv/engine/lmdb/length-file.js',
@@ -47,7 +49,7 @@ export const PURE: readonly string[] = [
   'src/inbox/store/',
   'src/retain/store/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts']
+const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/sync-directory.js']
 
 /** Pure code that also answers at once. Left out are those whose interface is asynchronous by contract. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))

@@ -16,6 +16,7 @@ import {
 import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
+import { syncDirectory } from '../../base/sync-directory.js'
 import { folderError } from './folder-error.ts'
 import { acquireLock, type FolderLock, LOCK_FILE } from './folder-lock.ts'
 
@@ -152,9 +153,7 @@ function writeFormat(path: string): HostId {
       closeSync(handle)
     }
     renameSync(`${file}.new`, file)
-    const folder = openSync(path, 'r')
-    fsyncSync(folder)
-    closeSync(folder)
+    syncDirectory(path)
   } catch (error) {
     throw folderError(path, error)
   }

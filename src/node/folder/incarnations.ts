@@ -1,6 +1,7 @@
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
+import { syncDirectory } from '../../base/sync-directory.js'
 import { folderError } from './folder-error.ts'
 
 const FILE = 'incarnation'
@@ -27,9 +28,7 @@ export class StoredIncarnations {
         closeSync(handle)
       }
       renameSync(`${this.#file}.new`, this.#file)
-      const folder = openSync(dirname(this.#file), 'r')
-      fsyncSync(folder)
-      closeSync(folder)
+      syncDirectory(dirname(this.#file))
     } catch (error) {
       throw folderError(this.#file, error)
     }

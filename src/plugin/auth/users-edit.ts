@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { type Document, isMap, isScalar, isSeq, parseDocument, type YAMLMap, type YAMLSeq } from 'yaml'
 import { BrokerError } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { syncDirectory } from '../../base/sync-directory.js'
 import { fingerprint } from './file-watch.ts'
 import { splitUserName } from './identity.ts'
 import { hashPassword, hashPasswordForMosquitto } from './password.ts'
@@ -164,18 +165,9 @@ async function replace(target: string, text: string, before: string): Promise<bo
     }
     if ((await fingerprint(target)) !== before) return false
     await rename(draft, target)
-    await syncFolder(folder)
+    syncDirectory(folder)
     return true
   } finally {
     await rm(draft, { force: true })
-  }
-}
-
-async function syncFolder(folder: string): Promise<void> {
-  const handle = await open(folder, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
   }
 }

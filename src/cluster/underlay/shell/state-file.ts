@@ -2,6 +2,7 @@ import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } f
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
+import { syncDirectory } from '../../../base/sync-directory.js'
 import { type Address, type ClusterId, type ClusterIdentity, isAddress, type Persistent } from '../core/index.ts'
 
 const FORMAT = 1
@@ -56,9 +57,7 @@ export class StateFile {
         closeSync(handle)
       }
       renameSync(file, this.#path)
-      const folder = openSync(dirname(this.#path), 'r')
-      fsyncSync(folder)
-      closeSync(folder)
+      syncDirectory(dirname(this.#path))
     } catch (cause) {
       throw new BrokerError('STORAGE_FAILED', `Cannot write "${this.#path}": ${(cause as Error).message}`, { cause })
     }

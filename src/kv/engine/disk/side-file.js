@@ -1,7 +1,8 @@
 // @ts-check
-import { closeSync, existsSync, fdatasyncSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
+import { closeSync, existsSync, fdatasyncSync, openSync, readSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
+import { syncDirectory } from '../../../base/sync-directory.js'
 
 /** Number u64 LE, mark u32, CRC-32 of what is before u32. */
 const SLOT_BYTES = 16
@@ -25,7 +26,7 @@ export class SideFile {
   constructor(path) {
     const isNew = !existsSync(path)
     this.#file = openSync(path, isNew ? 'w+' : 'r+')
-    if (isNew) syncFolder(dirname(path))
+    if (isNew) syncDirectory(dirname(path))
     const slots = [0, 1].map((slot) => this.#read(slot))
     for (const [slot, number] of slots.entries()) {
       if (number === null || (this.number !== null && number < this.number)) continue
@@ -71,11 +72,4 @@ export class SideFile {
     if (bytes.readUInt32LE(8) !== MARK || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
     return Number(bytes.readBigUInt64LE(0))
   }
-}
-
-/** @param {string} path */
-function syncFolder(path) {
-  const folder = openSync(path, 'r')
-  fsyncSync(folder)
-  closeSync(folder)
 }
