@@ -15,6 +15,15 @@ const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
 
+const NODE = 'node --max-semi-space-size=32 --initial-heap-size=256'
+/**
+ * The first lines of build/main.js. V8 accepts the heap flags only at startup, and BusyBox has no `env -S` to pass them
+ * in a shebang. So the second line is both a shell command that starts Node.js and a JavaScript no-op. Windows has no
+ * /bin/sh: there, npm copies the flags from the shebang into its own launcher.
+ */
+const LAUNCHER =
+  process.platform === 'win32' ? `#!/usr/bin/env -S ${NODE}` : `#!/bin/sh\n':' //; exec ${NODE} -- "$0" "$@"`
+
 const { output } = await build({
   input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },
   platform: 'node',
@@ -22,6 +31,7 @@ const { output } = await build({
   plugins: [{ name: 'shared-shapes', transform: { filter: { id: /\.ts$/ }, handler: shareShapes } }],
   output: {
     dir: 'build',
+    postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
     // V8 keeps and reads such text as one byte a character.
     charset: 'ascii',
     comments: { jsdoc: false },

@@ -1,4 +1,3 @@
-#!/usr/bin/env -S node --max-semi-space-size=32 --initial-heap-size=256
 import { run } from './node/cli/index.ts'
 
 // The reader of a pipe may go away early, as `head` does: nothing is wrong then.

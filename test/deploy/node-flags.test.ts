@@ -4,7 +4,7 @@ import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 
 test.each([
   'package.json',
-  'src/main.ts',
+  '.build.js',
   'deploy/systemd/flockmq.service',
   'deploy/docker/Dockerfile',
   'deploy/README.md',

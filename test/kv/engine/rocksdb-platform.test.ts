@@ -20,6 +20,16 @@ test.each([
   [{ name: 'linux', arch: 'x64', flags: ['sse2', 'bmi2', 'fma'] }, 'avx2, movbe'],
   [{ name: 'linux', arch: 'x64', flags, glibc: null }, 'another C library'],
   [{ name: 'linux', arch: 'x64', flags, glibc: '2.31' }, 'this system has 2.31'],
+  [
+    {
+      name: 'linux',
+      arch: 'x64',
+      flags,
+      glibc: '2.34',
+      loadError: "libstdc++.so.6: version `GLIBCXX_3.4.30' not found",
+    },
+    'needs GLIBCXX 3.4.30',
+  ],
 ] as const)('%j lacks something that is named', (platform, text) => {
   expect(whatLacks(platform)).toContain(text)
 })

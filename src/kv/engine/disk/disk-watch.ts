@@ -1,5 +1,6 @@
 import { statfs } from 'node:fs/promises'
 import type { Clock } from '../../../base/clock.ts'
+import { diskSpace } from './disk-space.js'
 
 const LOOK_MS = 1_000
 
@@ -38,9 +39,9 @@ export class DiskWatch<Seen> {
   /** A look that fails leaves what was seen before: it must not stop what the database itself still does. */
   async #look(): Promise<void> {
     try {
-      const { bavail, blocks, bsize } = await statfs(this.#path)
-      this.freeBytes = bavail * bsize
-      this.diskBytes = blocks * bsize
+      const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
+      this.freeBytes = freeBytes
+      this.diskBytes = totalBytes
       if (!this.#stopped) this.seen = await this.#see()
     } catch {
       return

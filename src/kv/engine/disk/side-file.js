@@ -1,5 +1,5 @@
 // @ts-check
-import { closeSync, existsSync, fdatasyncSync, openSync, readSync, writeSync } from 'node:fs'
+import { closeSync, existsSync, fdatasyncSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/sync-directory.js'
@@ -56,6 +56,14 @@ export class SideFile {
     slot.writeUInt32LE(crc32(slot.subarray(0, 12)), 12)
     writeSync(this.#file, slot, 0, SLOT_BYTES, this.#turn * SLOT_DISTANCE)
     this.number = number
+  }
+
+  /**
+   * On macOS, Node.js syncs with F_FULLFSYNC. That flushes the whole cache of the drive, including the writes to other
+   * files that a plain fsync left there.
+   */
+  flushDriveCache() {
+    fsyncSync(this.#file)
   }
 
   close() {

@@ -14,6 +14,7 @@ import { SideFile } from './side-file.js'
  * What writes groups into a database; all of it blocks, and throws when the disk fails.
  * @typedef {object} Lander
  * @property {number} syncs synced writes so far
+ * @property {boolean} [leavesDriveCache] its syncs reach the drive, but do not flush the drive's volatile cache
  * @property {(key: Uint8Array) => Uint8Array | undefined} getOwn one of the engine's own keys
  * @property {(key: Uint8Array, value: Uint8Array) => void} putOwn durable
  * @property {() => void} resume ends what a crash has left half done
@@ -117,11 +118,17 @@ export class StorageWorker {
     this.#lander.land(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
     this.#landed = first + count - 1
     if (sync) {
-      this.#durable = this.#landed
+      this.#markDurable()
       this.#side?.note(this.#durable)
     }
     this.#post({ type: 'landed', durable: this.#durable, syncs: this.#lander.syncs })
     if (sync) this.#noteDurable()
+  }
+
+  /** Call after the database has synced all that is written. */
+  #markDurable() {
+    if (this.#lander.leavesDriveCache) this.#side?.flushDriveCache()
+    this.#durable = this.#landed
   }
 
   #noteDurable() {
@@ -139,7 +146,7 @@ export class StorageWorker {
 
   #close() {
     if (this.#landed > this.#durable) this.#lander.sync()
-    this.#durable = this.#landed
+    this.#markDurable()
     this.#writeSide()
     this.#side?.close()
     this.#lander.close()

@@ -6,6 +6,7 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import { GroupCommit } from '../disk/commit.ts'
 import { countFirst } from '../disk/count.ts'
+import { diskSpace } from '../disk/disk-space.js'
 import { DiskWatch } from '../disk/disk-watch.ts'
 import { openFailed, readFailed } from '../disk/failures.ts'
 import { type Opened, WorkerWriter, type Writer } from '../disk/writer.ts'
@@ -189,8 +190,8 @@ export class LmdbEngine implements Engine {
 }
 
 async function defaultMapBytes(path: string): Promise<number> {
-  const { blocks, bsize } = await statfs(path)
-  return Math.min(MAP_BYTES_MAX, Math.max(MAP_BYTES_MIN, blocks * bsize))
+  const { totalBytes } = diskSpace(path, await statfs(path))
+  return Math.min(MAP_BYTES_MAX, Math.max(MAP_BYTES_MIN, totalBytes))
 }
 
 interface Parts {

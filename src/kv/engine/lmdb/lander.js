@@ -1,5 +1,6 @@
 // @ts-check
 import { statfsSync } from 'node:fs'
+import { diskSpace } from '../disk/disk-space.js'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -101,8 +102,8 @@ export class Lander {
    */
   #hasSpace(bytes) {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
-    const { bavail, bsize } = statfsSync(this.#path)
-    return bavail * bsize >= needed || readPages(this.#environment, this.#databases).freeBytes >= needed
+    const { freeBytes } = diskSpace(this.#path, statfsSync(this.#path))
+    return freeBytes >= needed || readPages(this.#environment, this.#databases).freeBytes >= needed
   }
 
   /** @param {import('../disk/layout.js').Write} write */

@@ -41,6 +41,8 @@ export class Lander {
   /** One for ever: a fresh one for each write cost twice the memory. */
   #batch = binding.batch_init()
   syncs = 0
+  /** The macOS binary is built without F_FULLFSYNC. */
+  leavesDriveCache = process.platform === 'darwin'
 
   /**
    * @param {Database} database

@@ -12,6 +12,8 @@ export interface Platform {
   flags: readonly string[] | undefined
   /** Such as `2.36`; null without glibc; undefined: not looked at, which takes long. */
   glibc?: string | null
+  /** The error of a failed attempt to load the binary. */
+  loadError?: string
 }
 
 /**
@@ -28,7 +30,7 @@ export async function loadBinding(): Promise<typeof Binding> {
     return (await import('rocksdb/binding.js')).default
   } catch (cause) {
     const [message] = (cause as Error).message.split('\n', 1)
-    const reason = whatLacks({ name, arch, flags, glibc: glibcVersion() })
+    const reason = whatLacks({ name, arch, flags, glibc: glibcVersion(), loadError: (cause as Error).message })
     throw unsupported(reason ?? `its binary does not load here (${message})`, cause)
   }
 }
@@ -44,7 +46,7 @@ export async function whyUnsupported(): Promise<string | null> {
 }
 
 /** What keeps the prebuilt binary from running, as the end of a sentence; null where nothing does. */
-export function whatLacks({ name, arch, glibc, flags }: Platform): string | null {
+export function whatLacks({ name, arch, glibc, flags, loadError = '' }: Platform): string | null {
   const target = `${name}-${arch}`
   if (target === 'darwin-arm64') return null
   if (target !== 'linux-x64') return `there is no binary of it for ${target}`
@@ -53,11 +55,16 @@ export function whatLacks({ name, arch, glibc, flags }: Platform): string | null
   if (glibc === null) return 'its binary for Linux needs glibc, and this system has another C library'
   const [major = 2, minor = 34] = glibc === undefined ? [] : glibc.split('.', 2).map(Number)
   const isOld = major < 2 || (major === 2 && minor < 34)
-  return isOld ? `its binary needs glibc 2.34 or newer, and this system has ${glibc}` : null
+  if (isOld) return `its binary needs glibc 2.34 or newer, and this system has ${glibc}`
+  if (/(GLIBCXX|CXXABI)_[\d.]+' not found/.test(loadError))
+    return "its binary needs GLIBCXX 3.4.30 (the libstdc++ of GCC 12), and this system's libstdc++ is older"
+  return null
 }
 
 function unsupported(reason: string, cause?: unknown): BrokerError {
-  const message = `Cannot use RocksDB: ${reason}. It runs on linux-x64 (glibc 2.34, AVX2, FMA) and darwin-arm64`
+  const message =
+    `Cannot use RocksDB: ${reason}. It runs on linux-x64 (glibc 2.34, GLIBCXX 3.4.30, AVX2, FMA) and darwin-arm64 ` +
+    '(macOS 13.4). Elsewhere, use store.engine=lmdb with a new data directory'
   return new BrokerError('STORAGE_FAILED', message, { cause })
 }
 
