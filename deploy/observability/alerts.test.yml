@@ -27,7 +27,9 @@ tests:
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+60x120 }
       - { series: 'flockmq_mqtt_connections_opened_total{instance="a"}', values: 0+600x120 }
       - { series: 'flockmq_plugin_circuit_open{instance="a", plugin="http"}', values: 0x120 }
-      - { series: 'flockmq_listener_certificate_expires_timestamp_seconds{instance="a", listener="tls"}', values: 7776000x120 }
+      - { series: 'flockmq_certificate_expires_timestamp_seconds{instance="a", endpoint="rpc", file="cert"}', values: 7776000x120 }
+      - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="failed"}', values: 0x90 1x30 }
+      - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="ok"}', values: 0x91 1x29 }
       - { series: 'flockmq_quota_exceeded_seconds_total{instance="a", tenant="t", resource="connections"}', values: 0+6x120 }
     promql_expr_test:
       - { expr: 'ALERTS', eval_time: 2h, exp_samples: [] }
@@ -59,7 +61,9 @@ tests:
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+600x120 }
       - { series: 'flockmq_mqtt_connections_opened_total{instance="a"}', values: 0+60x120 }
       - { series: 'flockmq_plugin_circuit_open{instance="a", plugin="http"}', values: 1x120 }
-      - { series: 'flockmq_listener_certificate_expires_timestamp_seconds{instance="a", listener="tls"}', values: 86400x120 }
+      - { series: 'flockmq_certificate_expires_timestamp_seconds{instance="a", endpoint="rpc", file="cert"}', values: 86400x120 }
+      - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="failed"}', values: 0x90 1x30 }
+      - { series: 'flockmq_certificate_reloads_total{instance="a", endpoint="rpc", result="ok"}', values: 0x120 }
       - { series: 'flockmq_quota_exceeded_seconds_total{instance="a", tenant="t", resource="connections"}', values: 0+60x120 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -83,6 +87,7 @@ tests:
           - { labels: '{alertname="FlockmqLoginsRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqPluginFails"}', value: 1 }
           - { labels: '{alertname="FlockmqCertificateEnds"}', value: 1 }
+          - { labels: '{alertname="FlockmqCertificateReloadFailed"}', value: 1 }
           - { labels: '{alertname="FlockmqTenantAtLimit"}', value: 1 }
     alert_rule_test:
       - alertname: FlockmqNodeDown

@@ -134,11 +134,21 @@ groups:
           summary: The plugin {{ $labels.plugin }} of {{ $labels.instance }} fails, and is left alone
           do: See the log there. Without its auth plugin a node lets nobody in.
       - alert: FlockmqCertificateEnds
-        expr: flockmq_listener_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        expr: flockmq_certificate_expires_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: The certificate of {{ $labels.listener }} at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
-          do: Replace the files; the node finds them by itself.
+          summary: A certificate in {{ $labels.endpoint }}.tls.{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          do: Replace the files; the node finds them by itself. Remove a retired CA from tls.ca.
+      - alert: FlockmqCertificateReloadFailed
+        # A check that falls between the writes of certificate and key fails once, and the next one succeeds.
+        expr: >-
+          increase(flockmq_certificate_reloads_total{result="failed"}[1h]) > 0
+          unless ignoring (result) increase(flockmq_certificate_reloads_total{result="ok"}[1h]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The changed files of {{ $labels.endpoint }}.tls on {{ $labels.instance }} are unusable
+          do: The log names the cause. The node uses the previous certificate, and would not start with these files.
       - alert: FlockmqTenantAtLimit
         expr: sum by (tenant, resource) (rate(flockmq_quota_exceeded_seconds_total[10m])) > 0.5
         for: 10m

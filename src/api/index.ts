@@ -36,6 +36,8 @@ export interface ApiOptions {
   probesOnly?: boolean
   clock: Clock
   log: Logger
+  /** A rate-limited logger for failed TLS handshakes. Default: `log`. */
+  handshakeLog?: Logger
   health(): Health
   /** What there is below /api/v1. */
   routes: readonly ApiRoute[]
@@ -45,6 +47,8 @@ export interface ApiOptions {
 export interface Api {
   /** Such as `http://127.0.0.1:8091`. */
   address: string
+  /** Certificate metrics, for the caller to add to the node's; null without TLS. */
+  metrics: MetricSource | null
   stop(): Promise<void>
 }
 
@@ -77,6 +81,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const cancelLoading = clock.after(LOAD_MS, () => void loadCompilers().catch(() => {}))
   return {
     address: formatAddress(tls === null ? 'http' : 'https', server.server.address() as AddressInfo),
+    metrics: tls?.metrics ?? null,
     stop: async () => {
       cancelLoading()
       delay.stop()

@@ -2,29 +2,40 @@ import type { Server as HttpServer } from 'node:http'
 import { Server } from 'node:tls'
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
+import type { MetricSource } from '../base/metrics.ts'
+import { logTlsFailures } from '../base/tls-failure.ts'
 import { tlsPolicy } from '../base/tls-policy.ts'
-import { type Credentials, loadCredentials, type PemFiles, watchCertificates } from '../mqtt/listener/certificates.ts'
+import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
+import type { Credentials, PemFiles } from '../mqtt/listener/certificates.ts'
 
 interface Tls {
   credentials: Pick<Credentials, 'cert' | 'key'> & ReturnType<typeof tlsPolicy>
+  metrics: MetricSource
   /** Changed files are used from then on; the returned function ends that. */
   watch(server: HttpServer): () => void
 }
 
+interface TlsOptions {
+  tls: Omit<PemFiles, 'ca'>
+  clock: Clock
+  log: Logger
+  handshakeLog?: Logger
+}
+
 /** The certificate of the HTTP side; null: it has none. Rejects with CONFIG_INVALID where the files are of no use. */
-export async function openTls(options: { tls: Omit<PemFiles, 'ca'>; clock: Clock; log: Logger }): Promise<Tls | null> {
-  const { tls, clock, log: logger } = options
+export async function openTls({ tls, clock, log, handshakeLog = log }: TlsOptions): Promise<Tls | null> {
   if (tls.cert === null) return null
-  const files = { ...tls, ca: null }
-  const { cert, key, stamp } = await loadCredentials('api', files)
-  const policy = tlsPolicy(process.versions.openssl)
+  const reloader = await CertificateReloader.open({ endpoint: 'api', files: { ...tls, ca: null }, clock, logger: log })
+  const secureOptions = ({ cert, key }: Credentials) => ({ cert, key, ...tlsPolicy(process.versions.openssl) })
   return {
-    credentials: { cert, key, ...policy },
+    credentials: secureOptions(reloader.current),
+    metrics: reloader,
     watch: (server) => {
-      return watchCertificates(files, stamp, { name: 'api', clock, logger }, async () => {
-        const { cert, key } = await loadCredentials('api', files)
-        if (server instanceof Server) server.setSecureContext({ cert, key, ...policy })
-      })
+      if (server instanceof Server) {
+        reloader.watch((credentials) => server.setSecureContext(secureOptions(credentials)))
+        logTlsFailures(server, 'api', handshakeLog)
+      }
+      return () => reloader.stop()
     },
   }
 }

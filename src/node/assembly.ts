@@ -1,4 +1,4 @@
-import { startApi } from '../api/index.ts'
+import { type ApiOptions, startApi } from '../api/index.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
@@ -93,8 +93,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   open(ranges)
 
   const { balancer, routes: trafficRoutes } = openTraffic({ cluster, ranges, plugin: plugins.balancer, log })
-  const { roles } = config.node
-  const mqtt = roles.includes('mqtt')
+  const mqtt = config.node.roles.includes('mqtt')
     ? new MqttServer(
         { ...services.parts, ...plugins, balancer, clock, log: clientsLog, node: hostId },
         mqttOptions(config),
@@ -129,16 +128,20 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     new Names(() => cluster.roster.list().members),
   )
   const { version } = context
+  // The API starts last, and its certificate metrics are pushed to InfluxDB too.
+  let apiMetrics: MetricSource | null = null
+  metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const own = startMetrics({
     ...{ config, version, cluster, services, events: plugins.events, health, sources: [...metrics], clock, log },
   })
   stops.push(async () => own.stop())
   metrics.push(own)
-  const { host, port, tls } = config.api
   const api = await startApi({
-    ...{ host, port, tls, tokens: apiTokens(config), probesOnly: !roles.includes('api') },
+    ...apiOptions(config),
     ...{ clock, log, health, routes, metrics },
+    handshakeLog: clientsLog,
   })
+  apiMetrics = api.metrics
   stops.push(() => api.stop())
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
@@ -151,6 +154,11 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     await ranges.drain(DRAIN_MS_MAX)
   })
   return { listeners, health, metrics, left, stop }
+}
+
+function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 'tokens' | 'probesOnly'> {
+  const { host, port, tls } = config.api
+  return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
 function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): Health {

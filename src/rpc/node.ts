@@ -21,6 +21,8 @@ export interface RpcOptions {
   clock: Clock
   random: Random
   log: Logger
+  /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
+  handshakeLog?: Logger
 }
 
 /** The rpc of one node: its port and its links. */
@@ -29,6 +31,8 @@ export interface Rpc {
   readonly port: number
   /** What the health service says; false until told. */
   setServing(serving: boolean): void
+  /** Replaces the certificates for new connections in both directions. Open links stay open. */
+  useTls(tls: TlsOptions): void
   /** Refuses new calls and waits for those under way, up to `msMax`. */
   drain(msMax: number): Promise<void>
   close(): void
@@ -42,10 +46,11 @@ const DRAIN_STEP_MS = 10
 export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const grpc = await import('./grpc/index.ts')
   const { secrets, tls, clock } = options
+  const transport = new grpc.GrpcTransport(tls)
   const peers = new LinkedPeers({
     ...options,
     authenticator: secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator,
-    transport: new grpc.GrpcTransport(tls),
+    transport,
     defer: setImmediate,
     links: LINK_OPTIONS,
     pendingMax: 100_000,
@@ -59,6 +64,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     host,
     port,
     tls,
+    handshakeLog: options.handshakeLog,
     accept: (wire) => peers.accept(wire),
     methods: new Map([
       [grpc.HEALTH, health.methods],
@@ -72,6 +78,10 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     port: server.port,
     setServing: (serving) => {
       health.serving = serving
+    },
+    useTls(renewed) {
+      server.useTls(renewed)
+      transport.useTls(renewed)
     },
     async drain(msMax) {
       health.serving = false

@@ -1,6 +1,8 @@
 import { copyFileSync, readFileSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
 import { get } from 'node:https'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import type { TLSSocket } from 'node:tls'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../src/node/cli/index.ts'
@@ -67,6 +69,12 @@ test('the command line knows a node by its certificate, whoever signed it', asyn
   const broker = await startBroker({ set: [`api.tls.cert=${cert}`, `api.tls.key=${key}`] })
   onTestFinished(() => broker.stop())
   expect(broker.api).toMatch(/^https:/)
+  const exposed = await new Promise<IncomingMessage>((resolve) =>
+    get(`${broker.api}/metrics`, { ca: readFileSync(authority.ca.cert), agent: false }, resolve),
+  )
+  expect(await text(exposed)).toMatch(
+    /^flockmq_certificate_expires_timestamp_seconds{endpoint="api",file="cert"} \d{10}$/m,
+  )
   const printed = vi.spyOn(process.stdout, 'write').mockReturnValue(true)
   const told = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
   onTestFinished(() => void vi.restoreAllMocks())

@@ -1,12 +1,10 @@
-import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto'
+import { createPrivateKey, type KeyObject, randomBytes } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { createSecureContext, type PeerCertificate } from 'node:tls'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Logger } from '../../base/logging.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
+import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
 
-const CHECK_MS = 10_000
 const TICKET_KEYS_BYTES = 48
 
 /** Paths of the PEM files of a port. */
@@ -16,91 +14,72 @@ export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca'>
 export interface Credentials {
   cert: Buffer
   key: Buffer
+  /** Every CA in this bundle is trusted, also an intermediate without its root. */
   ca: Buffer | null
   /** New with each reading, and of this port alone: a session is resumed in whichever process its client comes to. */
   ticketKeys: Buffer
   /** When the certificate ends, in milliseconds since 1970. */
   expiresAtMs: number
+  /** The earliest expiry among the certificate and the intermediates sent with it. */
+  chainExpiresAtMs: number
+  /** The earliest expiry in `ca`. */
+  caExpiresAtMs: number | null
   /** Changes when one of the files does. */
   stamp: string
 }
 
 /**
  * Reads and checks the PEM files. Rejects with CONFIG_INVALID, one sentence that names the file.
- * @param place key of the configuration above `tls`, such as `mqtt.listeners.tls`
+ * @param place key of the configuration above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
  */
 export async function loadCredentials(place: string, tls: PemFiles): Promise<Credentials> {
   const stamp = await stampOf(tls)
   const cert = await readPem(place, 'cert', tls.cert)
   const key = await readPem(place, 'key', tls.key)
-  const ca = tls.ca === null ? null : await readPem(place, 'ca', tls.ca)
-  check(place, `tls.cert: "${tls.cert}" holds no PEM certificate`, () => new X509Certificate(cert))
-  check(place, `tls.key: "${tls.key}" holds no PEM private key without a pass phrase`, () => createPrivateKey(key))
-  if (ca !== null) check(place, `tls.ca: "${tls.ca}" holds no PEM certificate`, () => new X509Certificate(ca))
-  check(place, `tls.key: "${tls.key}" is not the key of the certificate in "${tls.cert}"`, () =>
-    createSecureContext(ca === null ? { cert, key } : { cert, key, ca }),
-  )
-  const expiresAtMs = Date.parse(new X509Certificate(cert).validTo)
-  return { cert, key, ca, ticketKeys: randomBytes(TICKET_KEYS_BYTES), expiresAtMs, stamp }
+  const caFile = tls.ca === null ? null : await readPem(place, 'ca', tls.ca)
+  const chain = certificatesIn(place, `tls.cert: "${tls.cert}"`, cert)
+  const privateKey = privateKeyIn(place, `tls.key: "${tls.key}"`, key)
+  const authorities = caFile && certificatesIn(place, `tls.ca: "${tls.ca}"`, caFile)
+  const leaf = chain[0]!.x509
+  // OpenSSL keeps one certificate and key per algorithm, so it does not compare an RSA certificate with an EC key.
+  if (!leaf.checkPrivateKey(privateKey)) {
+    const [keyType, certType] = [privateKey, leaf.publicKey].map((it) => it.asymmetricKeyType?.toUpperCase())
+    let detail = keyType === certType ? '' : `: the key is ${keyType} and the certificate is ${certType}`
+    if (chain.some(({ x509 }) => x509.checkPrivateKey(privateKey)))
+      detail = ': its certificate must be first in that file'
+    throw invalid(place, `tls.key: "${tls.key}" is not the key of the certificate in "${tls.cert}"${detail}`)
+  }
+  const ca = authorities && withTrustAnchors(authorities)
+  try {
+    createSecureContext(ca === null ? { cert, key } : { cert, key, ca })
+  } catch (error) {
+    const { reason, message } = error as Error & { reason?: string }
+    throw invalid(place, `tls.cert: OpenSSL cannot use "${tls.cert}": ${reason ?? message}`, error)
+  }
+  return {
+    cert,
+    key,
+    ca,
+    ticketKeys: randomBytes(TICKET_KEYS_BYTES),
+    expiresAtMs: Date.parse(leaf.validTo),
+    chainExpiresAtMs: earliestExpiryMs(chain),
+    caExpiresAtMs: authorities && earliestExpiryMs(authorities),
+    stamp,
+  }
 }
 
 /** Time and size of the files, which links are followed to; a file that cannot be seen is a stamp of its own. */
-async function stampOf(tls: PemFiles): Promise<string> {
+export async function stampOf(tls: PemFiles): Promise<string> {
   const paths = [tls.cert, tls.key, tls.ca].filter((path) => path !== null)
   const stamps = await Promise.all(
     paths.map((path) =>
       stat(path).then(
-        (file) => `${file.mtimeMs}:${file.size}:${file.ino}`,
+        (file) => `${file.mtimeMs}:${file.ctimeMs}:${file.size}:${file.ino}`,
         () => 'unreadable',
       ),
     ),
   )
   return stamps.join(' ')
-}
-
-export interface WatchOptions {
-  /** Of the port, for the log. */
-  name: string
-  clock: Clock
-  logger: Logger
-  /** Default 10 s. */
-  everyMs?: number | undefined
-}
-
-/** Calls `reload` once for each change of the files, also where they are of no use yet, until the returned function is called. */
-export function watchCertificates(
-  tls: PemFiles,
-  stamp: string,
-  { name: listener, clock, logger, everyMs = CHECK_MS }: WatchOptions,
-  reload: () => Promise<void>,
-): () => void {
-  let known = stamp
-  let stopped = false
-  let cancel = () => {}
-  const look = async () => {
-    const found = await stampOf(tls)
-    if (found === known) return
-    known = found
-    await reload()
-    logger.info({ listener }, 'New certificates are in use')
-  }
-  const lookLater = () => {
-    cancel = clock.after(everyMs, () => {
-      look()
-        .catch((error: Error) => {
-          const message = 'Cannot use the changed certificates: the old ones stay'
-          logger.warn({ listener, error: error.message }, message)
-        })
-        .finally(() => {
-          if (!stopped) lookLater()
-        })
-    })
-  }
-  lookLater()
-  return () => {
-    stopped = true
-    cancel()
-  }
 }
 
 async function readPem(place: string, option: string, path: string | null): Promise<Buffer> {
@@ -113,11 +92,27 @@ async function readPem(place: string, option: string, path: string | null): Prom
   }
 }
 
-function check(place: string, problem: string, attempt: () => unknown): void {
+/** @param file the option and its path, for the error message */
+function certificatesIn(place: string, file: string, pem: Buffer): PemCertificate[] {
+  let certificates: PemCertificate[]
   try {
-    attempt()
+    certificates = parseCertificates(pem)
   } catch (error) {
-    throw invalid(place, problem, error)
+    throw invalid(place, `${file}: ${(error as Error).message}`, error)
+  }
+  if (certificates.length === 0) throw invalid(place, `${file} holds no PEM certificate`)
+  return certificates
+}
+
+function privateKeyIn(place: string, file: string, pem: Buffer): KeyObject {
+  try {
+    return createPrivateKey(pem)
+  } catch (error) {
+    const isEncrypted = /^(-----BEGIN ENCRYPTED|Proc-Type: 4,ENCRYPTED)/m.test(pem.toString('latin1'))
+    const problem = isEncrypted
+      ? 'is encrypted: remove its pass phrase with `openssl pkey`'
+      : 'holds no PEM private key'
+    throw invalid(place, `${file} ${problem}`, error)
   }
 }
 

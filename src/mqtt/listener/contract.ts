@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import type { MetricSource } from '../../base/metrics.ts'
 
 /**
  * What an MQTT connection uses of its socket, whatever carries it. The handlers are slots, not an event emitter: the
@@ -35,8 +36,9 @@ export interface Transport {
 export interface ConnectionInfo {
   readonly listener: string
   readonly type: ListenerType
-  /** The client's: from the PROXY header where one is required. Empty for a unix socket. */
+  /** The client's: from the PROXY header if one is required, or from a trusted `X-Forwarded-For`. Empty for a unix socket. */
   readonly remoteAddress: string
+  /** 0 if unknown. */
   readonly remotePort: number
   /** True under TLS. */
   readonly secure: boolean
@@ -74,6 +76,8 @@ export interface ListenerOptions {
   tls: TlsOptions
   /** Origins from which browsers may open a WebSocket; absent or empty = all. Clients that send none are let in. */
   origins?: readonly string[]
+  /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` is believed; absent or empty = none. */
+  trustedProxies?: readonly string[]
 }
 
 /** PEM files; changed ones are read again without a restart. */
@@ -103,6 +107,8 @@ export interface Listener {
   /** 0 for a unix socket. */
   readonly port: number
   readonly counters: Readonly<ListenerCounters>
+  /** Expiry and reload metrics; null without TLS. */
+  readonly certificates: MetricSource | null
   /** Reads the certificates again; rejects, and keeps the old ones, where they are not usable. */
   reloadCertificates(): Promise<void>
   /** Takes no more connections and drops unfinished handshakes. Transports stay open: they are the caller's. */
@@ -110,7 +116,7 @@ export interface Listener {
 }
 
 /** Plain numbers, read when somebody scrapes. */
-export interface ListenerCounters {
+export interface ListenerCounters extends CertificateCounters {
   /** Sockets that were let in. */
   accepted: number
   /** Sockets open now, handshakes included. */
@@ -128,6 +134,9 @@ export interface ListenerCounters {
   handshakeTimeouts: number
   /** The client went away before its handshake was complete. */
   handshakeAborted: number
+}
+
+export interface CertificateCounters {
   /** Of the certificate in use, in milliseconds since 1970; 0 = there is none. */
   certificateExpiresAtMs: number
   certificateReloads: number

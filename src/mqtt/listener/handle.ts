@@ -41,7 +41,7 @@ export interface AcceptHooks {
   /** Runs it when there is time for another connection: the kernel hands over hundreds at once. */
   pace(accept: () => void): void
   /** Asked first: false closes the connection. */
-  admit(): boolean
+  admit(handle: Handle): boolean
   accepted(handle: Handle): void
 }
 
@@ -63,7 +63,7 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
     }
     const accept = () => {
       waiting--
-      if (hooks.admit()) hooks.accepted(client)
+      if (hooks.admit(client)) hooks.accepted(client)
       else client.close()
     }
     // Beyond, the others wait in the kernel's backlog while this one is accepted.
@@ -77,6 +77,13 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
 export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
   const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
   return new Socket(options as ConstructorParameters<typeof Socket>[0])
+}
+
+/** The remote end; empty for a unix socket and for a connection that is already reset. */
+export function peerOf(handle: Handle): { address?: string; port?: number } {
+  const peer = {}
+  handle.getpeername?.(peer)
+  return peer
 }
 
 /** Within `onread`: the bytes that came, or an error of libuv, which the end of the stream is too. */

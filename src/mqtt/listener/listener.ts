@@ -1,8 +1,10 @@
-import { createServer, type Server, type Socket } from 'node:net'
+import { createServer, type Server, Socket } from 'node:net'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { MetricSource } from '../../base/metrics.ts'
 import { type Admission, TokenBucket } from './admission.ts'
-import { type Credentials, loadCredentials, tenantOf, watchCertificates } from './certificates.ts'
+import { CertificateReloader } from './certificate-reloader.ts'
+import { type Credentials, tenantOf } from './certificates.ts'
 import type {
   ConnectionHandler,
   Listener,
@@ -12,7 +14,7 @@ import type {
   StageContext,
   Transport,
 } from './contract.ts'
-import { type Handle, hookAccept, socketOf } from './handle.ts'
+import { type Handle, hookAccept, peerOf, socketOf } from './handle.ts'
 import { HandleTransport } from './handle-transport.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
 import type { Port } from './offload/messages.ts'
@@ -27,7 +29,17 @@ const ERROR_LOG_MS = 10_000
 const nothing = () => {}
 const atOnce = (accept: () => void) => accept()
 
+/** One message per kind, so that the log's rate limit for one kind does not hide the others. */
+const FAILURE_MESSAGES: Record<HandshakeFailure, string> = {
+  proxyMalformed: 'PROXY protocol handshake failed',
+  tlsFailed: 'TLS handshake failed',
+  httpRefused: 'WebSocket handshake failed',
+  handshakeTimeouts: 'Handshake timed out',
+  handshakeAborted: 'Handshake aborted',
+}
+
 export interface ListenerContext extends StageContext {
+  /** Gets a warning for every refusal and failed handshake, so it must be rate limited. */
   logger: Logger
   /** Shared by all listeners of the process. */
   admission: Admission
@@ -59,7 +71,7 @@ export class OpenListener implements Listener {
   #stages: Stages | null = null
   /** Null: without TLS. */
   #tls: Port | null = null
-  #endCertificateWatch = nothing
+  #certificates: CertificateReloader | null = null
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
   readonly #onSocketClosed = () => this.#release()
@@ -79,12 +91,18 @@ export class OpenListener implements Listener {
   async open(): Promise<void> {
     const { type, tls, path, name } = this.#options
     if (type === 'tls' || type === 'wss') {
-      const credentials = await loadCredentials(`mqtt.listeners.${name}`, tls)
-      this.#note(credentials)
       const { clock, logger, certificateCheckMs: everyMs } = this.#context
-      this.#endCertificateWatch = watchCertificates(tls, credentials.stamp, { name, clock, logger, everyMs }, () =>
-        this.reloadCertificates(),
-      )
+      const endpoint = `mqtt.listeners.${name}`
+      this.#certificates = await CertificateReloader.open({
+        endpoint,
+        files: tls,
+        clock,
+        logger,
+        everyMs,
+        counters: this.counters,
+      })
+      this.#use(this.#certificates.current)
+      this.#certificates.watch((credentials) => this.#use(credentials))
     }
     this.#stages = new Stages(this.#options, this.#context, this.#tls?.credentials ?? null)
     if (type === 'unix') {
@@ -105,23 +123,18 @@ export class OpenListener implements Listener {
     return host.includes(':') ? `[${host}]:${this.port}` : `${host}:${this.port}`
   }
 
+  get certificates(): MetricSource | null {
+    return this.#certificates
+  }
+
   async reloadCertificates(): Promise<void> {
-    if (this.#tls === null) return
-    try {
-      const credentials = await loadCredentials(`mqtt.listeners.${this.name}`, this.#options.tls)
-      this.#stages!.use(credentials)
-      this.#note(credentials)
-    } catch (error) {
-      this.counters.certificateReloadsFailed++
-      throw error
-    }
-    this.counters.certificateReloads++
+    await this.#certificates?.reload()
   }
 
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
-    this.#endCertificateWatch()
+    this.#certificates?.stop()
     // The port is free at once. Node's own callback would wait for every open connection.
     this.#server.close()
     this.#stages?.abort()
@@ -130,14 +143,10 @@ export class OpenListener implements Listener {
 
   // The way of a connection, in order.
 
-  #note(credentials: Credentials): void {
-    const { clock, logger, handshakeTimeoutMs, handshakesMax } = this.#context
-    const { expiresAtMs } = credentials
+  #use(credentials: Credentials): void {
+    const { handshakeTimeoutMs, handshakesMax } = this.#context
+    this.#stages?.use(credentials)
     this.#tls = { options: this.#options, limits: { handshakeTimeoutMs, handshakesMax }, credentials }
-    this.counters.certificateExpiresAtMs = expiresAtMs
-    if (expiresAtMs > clock.now()) return
-    const ended = new Date(expiresAtMs).toISOString()
-    logger.warn({ listener: this.name, ended }, 'The certificate has ended, and clients refuse it: replace its files')
   }
 
   #listen(): Promise<void> {
@@ -151,7 +160,11 @@ export class OpenListener implements Listener {
         server.on('error', (error) => this.#onAcceptError(error))
         if (this.#context.bareHandles !== false) {
           const { pace = atOnce } = this.#context
-          hookAccept(server, { pace, admit: () => this.#admit(), accepted: (handle) => this.#onHandle(handle) })
+          hookAccept(server, {
+            pace,
+            admit: (handle) => this.#admit(handle),
+            accepted: (handle) => this.#onHandle(handle),
+          })
         }
         resolve()
       })
@@ -165,7 +178,7 @@ export class OpenListener implements Listener {
 
   /** Where Node's internals are not to be had. */
   #onConnection(socket: Socket): void {
-    if (!this.#admit()) {
+    if (!this.#admit(socket)) {
       socket.destroy()
       return
     }
@@ -178,8 +191,7 @@ export class OpenListener implements Listener {
     handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
     if (this.#offloads(handle)) return
     if (!this.#readsDirectly) return this.#onSocket(socketOf(handle))
-    const peer: { address?: string; port?: number } = {}
-    handle.getpeername?.(peer)
+    const peer = peerOf(handle)
     const origin = this.#originOf(peer.address, peer.port)
     const transport = new HandleTransport(handle, this.#onSocketClosed)
     if (this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
@@ -207,21 +219,34 @@ export class OpenListener implements Listener {
   }
 
   /** True: it counts as open from now on. */
-  #admit(): boolean {
-    const { admission, clock } = this.#context
+  #admit(client: Handle | Socket): boolean {
+    const { admission, clock, connectionRatePerSecond } = this.#context
     const { connectionsMax } = this.#options
-    if (admission.open >= admission.connectionsMax || this.counters.open >= (connectionsMax ?? Infinity)) {
+    const isNodeFull = admission.open >= admission.connectionsMax
+    if (isNodeFull || this.counters.open >= (connectionsMax ?? Infinity)) {
       this.counters.refusedConnections++
+      const reason = isNodeFull
+        ? `the node has ${admission.open} connections (mqtt.limits.connectionsMax, or the open file limit)`
+        : `the listener has ${this.counters.open} connections (mqtt.listeners.${this.name}.connectionsMax)`
+      this.#logRefusal(client, reason, 'Connection refused: connection limit reached')
       return false
     }
     if (this.#closed || !this.#bucket.take(clock.monotonic())) {
       this.counters.refusedRate++
+      const reason = `more than ${connectionRatePerSecond} new connections per second (mqtt.limits.connectionRatePerSecond)`
+      this.#logRefusal(client, reason, 'Connection refused: connection rate limit reached')
       return false
     }
     this.counters.accepted++
     this.counters.open++
     admission.open++
     return true
+  }
+
+  #logRefusal(client: Handle | Socket, reason: string, message: string): void {
+    if (this.#closed) return
+    const address = plainAddress(client instanceof Socket ? client.remoteAddress : peerOf(client).address)
+    this.#context.logger.warn({ listener: this.name, address, reason }, message)
   }
 
   #originOf(address: string | undefined, remotePort = 0): Origin {
@@ -246,10 +271,11 @@ export class OpenListener implements Listener {
     else this.#hand(origin, transport)
   }
 
-  #failed(failure: HandshakeFailure, remoteAddress: string): void {
+  #failed(failure: HandshakeFailure, address: string, reason: string | null): void {
     this.counters.handshaking--
     this.counters[failure]++
-    this.#context.logger.debug({ listener: this.name, remoteAddress, failure }, 'A handshake failed')
+    if (reason === null || this.#closed) return
+    this.#context.logger.warn({ listener: this.name, address, reason }, FAILURE_MESSAGES[failure])
   }
 
   #hand({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {

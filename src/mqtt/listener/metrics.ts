@@ -10,7 +10,8 @@ export class ListenerMetrics implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    for (const { name, counters } of this.#listeners) {
+    for (const { name, counters, certificates } of this.#listeners) {
+      certificates?.collect(sink)
       const labels = { listener: name }
       sink.gauge('flockmq_listener_sockets', 'Sockets open, handshakes included', counters.open, labels)
       sink.gauge('flockmq_listener_handshakes', 'Handshakes under way or waiting', counters.handshaking, labels)

@@ -12,7 +12,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
   const onData = (chunk: Buffer) => {
     const input = received === null ? chunk : Buffer.concat([received, chunk])
     const header = parseProxyHeader(input)
-    if (header.state === 'malformed') return fail(handshake, 'proxyMalformed')
+    if (header.state === 'malformed') return fail(handshake, 'proxyMalformed', header.reason)
     if (header.state === 'incomplete') {
       // A copy: the chunk may be the buffer that all reads share.
       received = received === null ? Buffer.from(chunk) : input
@@ -23,6 +23,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
       handshake.remoteAddress = family === 'unix' ? `unix:${address}` : plainAddress(address)
       handshake.remotePort = port
     }
+    handshake.proxyBytes = header.bytes
     const rest = Buffer.from(input.subarray(header.bytes))
     if (transport === null) {
       socket.off('data', onData)

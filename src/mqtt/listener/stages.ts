@@ -1,7 +1,8 @@
 import type { Socket } from 'node:net'
+import { CLOSED_DURING_TLS } from '../../base/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, Transport } from './contract.ts'
-import { fail, type Handshake, type Origin, type Outcome } from './handshake.ts'
+import { fail, type Handshake, type Origin, type Outcome, recordFailure } from './handshake.ts'
 import { readProxyHeader } from './proxy-stage.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
@@ -33,13 +34,29 @@ export class Stages {
   begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
     const { clock, handshakeTimeoutMs } = this.#context
     const leftMs = Math.max(0, Math.ceil(accepted.acceptedAtMs + handshakeTimeoutMs - clock.monotonic()))
-    const cancelTimeout = clock.after(leftMs, () => fail(handshake, 'handshakeTimeouts'))
-    const handshake: Handshake = { ...accepted, outcome, failure: null, done: false, cancelTimeout }
+    const cancelTimeout = clock.after(leftMs, () => {
+      fail(
+        handshake,
+        'handshakeTimeouts',
+        `the ${handshake.stage} handshake was not complete after ${handshakeTimeoutMs} ms`,
+      )
+    })
+    const handshake: Handshake = {
+      ...accepted,
+      outcome,
+      failure: null,
+      reason: null,
+      stage: 'PROXY',
+      proxyBytes: 0,
+      done: false,
+      cancelTimeout,
+    }
     this.#handshakes.add(handshake)
     handshake.socket.once('close', () => {
       if (handshake.done) return
       this.#finish(handshake)
-      outcome.failed(handshake.failure ?? 'handshakeAborted', handshake.remoteAddress)
+      recordFailure(handshake, 'handshakeAborted', describeClose(handshake))
+      outcome.failed(handshake.failure!, handshake.remoteAddress, handshake.reason)
     })
     if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
     else this.#afterProxy(handshake)
@@ -52,7 +69,7 @@ export class Stages {
 
   /** Drops those that are not finished. */
   abort(): void {
-    for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted')
+    for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted', null)
   }
 
   #afterProxy(handshake: Handshake): void {
@@ -79,4 +96,10 @@ export class Stages {
     handshake.cancelTimeout()
     this.#handshakes.delete(handshake)
   }
+}
+
+/** Explains a close by the client. Null for a load balancer's health check, which sends nothing or only a PROXY header. */
+function describeClose({ socket, proxyBytes, stage }: Handshake): string | null {
+  if (socket.bytesRead <= proxyBytes) return null
+  return stage === 'TLS' ? CLOSED_DURING_TLS : `the client closed the connection during the ${stage} handshake`
 }

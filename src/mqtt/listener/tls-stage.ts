@@ -2,11 +2,12 @@ import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
+import { describeRejectedCertificate, describeTlsError } from '../../base/tls-failure.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
 import type { ListenerOptions, StageContext } from './contract.ts'
-import { fail, type Handshake } from './handshake.ts'
+import { fail, type Handshake, quoted } from './handshake.ts'
 
 /**
  * A handshake costs this thread a millisecond or some, and messages wait for all that were begun together: so a turn of the event
@@ -62,6 +63,7 @@ export class TlsStage {
   }
 
   start(handshake: Handshake): void {
+    handshake.stage = 'TLS'
     this.#waiting.push(handshake)
     this.#pump()
   }
@@ -88,7 +90,7 @@ export class TlsStage {
     this.#clock.after(PLACE_MS, () => this.#giveWay(handshake))
     socket.once('close', () => this.#release(key, handshake))
     socket.once('readable', () => {
-      if (socket.readableLength === 0) return fail(handshake, 'handshakeAborted')
+      if (socket.readableLength === 0) return void socket.destroy()
       this.#spoken.push(handshake)
       if (!this.#turnEnds) this.#begin(1)
     })
@@ -134,15 +136,25 @@ export class TlsStage {
     // A resumed session has its certificate verified at its beginning only.
     if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now())
       handshake.certificate = describeCertificate(peer)
-    else if (this.#requireClientCert) return fail(handshake, 'tlsFailed')
+    else if (this.#requireClientCert) return fail(handshake, 'tlsFailed', describeMissingCertificate(socket))
     this.#next(handshake, socket)
   }
 
   #onError(error: NodeJS.ErrnoException, socket: TLSSocket): void {
     const handshake = this.#running.get(keyOf(socket))
-    if (handshake !== undefined) fail(handshake, error.code === 'ECONNRESET' ? 'handshakeAborted' : 'tlsFailed')
+    const failure = error.code === 'ECONNRESET' ? 'handshakeAborted' : 'tlsFailed'
+    if (handshake !== undefined) fail(handshake, failure, describeTlsError(error))
     socket.destroy()
   }
+}
+
+/** Explains why a client has no verified certificate. */
+function describeMissingCertificate(socket: TLSSocket): string {
+  const { raw, subject, issuer } = socket.getPeerCertificate()
+  if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
+  // An authorized socket gets here only by resuming a session whose certificate has expired since.
+  const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
+  return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }
 
 /** The two ends of a connection: unique while it is open. */

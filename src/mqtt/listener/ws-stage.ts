@@ -3,13 +3,22 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { type WebSocket, WebSocketServer } from 'ws'
 import type { ListenerOptions } from './contract.ts'
-import type { Handshake } from './handshake.ts'
+import { type Handshake, quoted, recordFailure } from './handshake.ts'
 import { LINGER_MS } from './socket-transport.ts'
+import { TrustedProxies } from './trusted-proxies.ts'
 
 const HEADER_BYTES_MAX = 8 * 1024
 /** What a client may name, the better one first: MQTT 5.0 6.0, and what clients of MQTT 3.1 say. */
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1']
 
+const BAD_REQUEST = '400 Bad Request'
+/** The first byte of a TLS ClientHello and of an MQTT CONNECT. */
+const OTHER_PROTOCOLS = new Map([
+  [0x16, 'TLS'],
+  [0x10, 'MQTT without WebSocket'],
+])
+
+type ParseError = NodeJS.ErrnoException & { rawPacket?: Buffer }
 type Next = (handshake: Handshake, ws: WebSocket, socket: Socket) => void
 
 /**
@@ -22,19 +31,22 @@ export class WsStage {
   readonly #handshakes = new WeakMap<Duplex, Handshake>()
   readonly #path: string
   readonly #origins: readonly string[]
+  readonly #proxies: TrustedProxies
   readonly #next: Next
 
   constructor(options: ListenerOptions, next: Next) {
     this.#path = options.path ?? '/mqtt'
     this.#origins = options.origins ?? []
+    this.#proxies = new TrustedProxies(options.name, options.trustedProxies ?? [])
     this.#next = next
     this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX })
     this.#server.on('request', (request, response) => {
-      this.#note(request.socket)
+      this.#readForwardedFor(request)
+      this.#note(request.socket, 'the HTTP request is not a WebSocket upgrade')
       response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end()
     })
     this.#server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket, head))
-    this.#server.on('clientError', (_error, socket) => this.#refuse(socket, '400 Bad Request'))
+    this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
     this.#sockets = new WebSocketServer({
       noServer: true,
       clientTracking: false,
@@ -45,10 +57,11 @@ export class WsStage {
       handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
       ...{ closeTimeout: LINGER_MS },
     })
-    this.#sockets.on('wsClientError', (_error, socket) => this.#refuse(socket, '400 Bad Request'))
+    this.#sockets.on('wsClientError', (error, socket) => this.#refuse(socket, BAD_REQUEST, error.message))
   }
 
   start(handshake: Handshake, socket: Socket): void {
+    handshake.stage = 'WebSocket'
     this.#handshakes.set(socket, handshake)
     this.#server.emit('connection', socket)
     socket.resume()
@@ -60,24 +73,46 @@ export class WsStage {
       socket.destroy()
       return
     }
+    this.#readForwardedFor(request)
     const refusal = this.#check(request)
-    if (refusal !== null) return this.#refuse(socket, refusal)
+    if (refusal !== null) return this.#refuse(socket, refusal.status, refusal.reason)
     this.#sockets.handleUpgrade(request, socket, head, (ws) => this.#next(handshake, ws, socket as Socket))
   }
 
-  /** The status line of the refusal; null where the request is in order. */
-  #check(request: IncomingMessage): string | null {
-    const path = request.url?.split('?', 1)[0]
-    if (path !== this.#path) return '404 Not Found'
-    const { origin } = request.headers
-    if (origin !== undefined && this.#origins.length > 0 && !this.#origins.includes(origin)) return '403 Forbidden'
-    const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []
-    // [MQTT-6.0.0-3]: the client must offer it.
-    return offered.some((name) => SUBPROTOCOLS.includes(name)) ? null : '400 Bad Request'
+  #readForwardedFor({ socket, headers }: IncomingMessage): void {
+    const handshake = this.#handshakes.get(socket)
+    const forwardedFor = headers['x-forwarded-for']
+    if (handshake === undefined || typeof forwardedFor !== 'string') return
+    const address = this.#proxies.clientAddress(handshake.remoteAddress, forwardedFor)
+    if (address === handshake.remoteAddress) return
+    handshake.remoteAddress = address
+    handshake.remotePort = 0
   }
 
-  #refuse(socket: Duplex, status: string): void {
-    this.#note(socket)
+  /** Returns the status line and the reason of a refusal, or null if the request is acceptable. */
+  #check(request: IncomingMessage): { status: string; reason: string } | null {
+    // The query is left out of the reason too: it may hold a token.
+    const path = request.url?.split('?', 1)[0] ?? ''
+    if (path !== this.#path)
+      return { status: '404 Not Found', reason: `the path is ${quoted(path)}, not "${this.#path}"` }
+    const { origin } = request.headers
+    if (origin !== undefined && this.#origins.length > 0 && !this.#origins.includes(origin)) {
+      return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener's origins` }
+    }
+    const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []
+    // [MQTT-6.0.0-3]: the client must offer it.
+    if (offered.some((name) => SUBPROTOCOLS.includes(name))) return null
+    return { status: BAD_REQUEST, reason: 'the client did not offer the subprotocol "mqtt"' }
+  }
+
+  #onClientError(error: ParseError, socket: Duplex): void {
+    // A reset is not a refusal: the close event reports it, and recognizes health checks.
+    if (error.code === 'ECONNRESET') socket.destroy()
+    else this.#refuse(socket, BAD_REQUEST, describeParseError(error))
+  }
+
+  #refuse(socket: Duplex, status: string, reason: string): void {
+    this.#note(socket, reason)
     if (!socket.writable) {
       socket.destroy()
       return
@@ -86,8 +121,16 @@ export class WsStage {
     socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () => socket.destroy())
   }
 
-  #note(socket: Duplex): void {
+  #note(socket: Duplex, reason: string): void {
     const handshake = this.#handshakes.get(socket)
-    if (handshake !== undefined) handshake.failure ??= 'httpRefused'
+    if (handshake !== undefined) recordFailure(handshake, 'httpRefused', reason)
   }
+}
+
+function describeParseError({ code, message, rawPacket }: ParseError): string {
+  if (code === 'HPE_HEADER_OVERFLOW') return `the HTTP header is larger than ${HEADER_BYTES_MAX} bytes`
+  const protocol = code === 'HPE_INVALID_METHOD' ? OTHER_PROTOCOLS.get(rawPacket?.[0] ?? 0) : undefined
+  return protocol === undefined
+    ? `the HTTP request is invalid (${message})`
+    : `the client sent ${protocol} instead of HTTP`
 }

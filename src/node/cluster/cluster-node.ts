@@ -7,7 +7,7 @@ import type { MetricSource } from '../../base/metrics.ts'
 import { Overlay } from '../../cluster/overlay/index.ts'
 import { UnderlayHost, type UnderlayNotice } from '../../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../../cluster/underlay/shell/addresses.ts'
-import { clockSentence, type Peers, type Rpc } from '../../rpc/index.ts'
+import { clockSentence, type Peers } from '../../rpc/index.ts'
 import type { Config } from '../config/index.ts'
 import { CLUSTER_FILE, type NodeContext } from '../contract.ts'
 import { isStateful, servicesOf } from '../roles.ts'
@@ -15,7 +15,7 @@ import { tagsOf } from '../tags.ts'
 import { watchAlive } from './alive.ts'
 import { Control } from './control.ts'
 import { identityOf, metadataOf, rpcAddressOf } from './identity.ts'
-import { joinPeers, openRpc } from './links.ts'
+import { joinPeers, type NodeRpc, openRpc } from './links.ts'
 import { namingLog } from './naming-log.ts'
 import { OverlayRegistry } from './registry.ts'
 import { Roster } from './roster.ts'
@@ -43,7 +43,7 @@ export class ClusterNode {
   readonly control: Control
   readonly underlay: UnderlayHost
   readonly overlay: Overlay
-  readonly #rpc: Rpc
+  readonly #rpc: NodeRpc
   readonly #incarnation: number
   readonly #setup: ClusterSetup
   readonly #endJoining: () => void
@@ -51,7 +51,7 @@ export class ClusterNode {
   #leaves = false
 
   private constructor(
-    parts: { underlay: UnderlayHost; rpc: Rpc; incarnation: number; waiting: () => Waiting | null },
+    parts: { underlay: UnderlayHost; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
     setup: ClusterSetup,
   ) {
     const { clock, random, config } = setup
@@ -105,7 +105,7 @@ export class ClusterNode {
     underlay.on((notice) => {
       if (notice.type === 'waiting') waiting = notice
     })
-    let opened: { rpc: Rpc; incarnation: number } | undefined
+    let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
       // Who hears of this node can call it. The incarnation rises with every start of the folder, whatever the clock does.
       await underlay.start(async (incarnation) => {
@@ -157,7 +157,7 @@ export class ClusterNode {
 
   /** Figures. */
   get sources(): MetricSource[] {
-    return [this.underlay, this.overlay, this.#rpc.peers]
+    return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
   /** From now on others find the services of this node; a draining one gets no new work. */

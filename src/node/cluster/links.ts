@@ -1,21 +1,46 @@
-import { readFileSync } from 'node:fs'
 import { BrokerError } from '../../base/errors.ts'
+import type { MetricSource } from '../../base/metrics.ts'
 import type { UnderlayNotice, UnderlayPort } from '../../cluster/underlay/index.ts'
+import { CertificateReloader } from '../../mqtt/listener/certificate-reloader.ts'
+import type { Credentials } from '../../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../../rpc/index.ts'
 import type { Config } from '../config/index.ts'
+import { sparingLog } from '../sparing-log.ts'
 import { rpcAddressOf } from './identity.ts'
 
-type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'>
+type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
+  /** Interval between checks for changed certificate files. Default 10 s. */
+  certificateCheckMs?: number
+}
 
-/** Opens the rpc port as the configuration says. */
-export async function openRpc(config: Config, parts: RpcParts): Promise<Rpc> {
-  const { cluster, rpc } = config
-  const { host, port } = rpc
-  const tls = readTls(rpc.tls)
-  try {
-    return await startRpc({ ...parts, cluster: cluster.name, host, port, secrets: cluster.secret, tls })
-  } catch (error) {
+/** The RPC port with the metrics of its certificates. */
+export type NodeRpc = Rpc & MetricSource
+
+/** Opens the rpc port as the configuration says, and reloads `rpc.tls` when its files change. */
+export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
+  const { host, port, tls: files } = config.rpc
+  const { clock, log, certificateCheckMs: everyMs } = parts
+  const certificates =
+    files.ca === null ? null : await CertificateReloader.open({ endpoint: 'rpc', files, clock, logger: log, everyMs })
+  const rpc = await startRpc({
+    ...parts,
+    cluster: config.cluster.name,
+    host,
+    port,
+    secrets: config.cluster.secret,
+    tls: certificates && tlsOptionsOf(certificates.current),
+    handshakeLog: sparingLog(log, clock),
+  }).catch((error: unknown) => {
     throw listenFailure(host, port, error)
+  })
+  certificates?.watch((credentials) => rpc.useTls(tlsOptionsOf(credentials)))
+  return {
+    ...rpc,
+    collect: (sink) => certificates?.collect(sink),
+    close() {
+      certificates?.stop()
+      rpc.close()
+    },
   }
 }
 
@@ -52,19 +77,8 @@ function learn(peers: Peers, notice: UnderlayNotice): void {
   }
 }
 
-function readTls({ cert, key, ca }: Config['rpc']['tls']): TlsOptions | null {
-  if (cert === null || key === null || ca === null) return null
-  return { certificate: readPem('cert', cert), key: readPem('key', key), authority: readPem('ca', ca) }
-}
-
-function readPem(name: string, path: string): Buffer {
-  try {
-    return readFileSync(path)
-  } catch (cause) {
-    throw new BrokerError('CONFIG_INVALID', `Cannot read rpc.tls.${name} "${path}": ${(cause as Error).message}`, {
-      cause,
-    })
-  }
+function tlsOptionsOf({ cert, key, ca }: Credentials): TlsOptions {
+  return { certificate: cert, key, authority: ca! }
 }
 
 function listenFailure(host: string, port: number, error: unknown): unknown {

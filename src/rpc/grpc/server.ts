@@ -1,6 +1,6 @@
 import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net'
-import { createServer as createTlsServer } from 'node:tls'
+import { createServer as createTlsServer, Server as TlsServer } from 'node:tls'
 import {
   type ChannelOptions,
   logVerbosity,
@@ -13,6 +13,8 @@ import {
 } from '@grpc/grpc-js'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import { logTlsFailures } from '../../base/tls-failure.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { listenerTls, type TlsOptions } from './credentials.ts'
@@ -23,6 +25,8 @@ export interface GrpcServerOptions {
   /** 0 takes any free one. */
   port: number
   tls: TlsOptions | null
+  /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
+  handshakeLog?: Logger | undefined
   accept: AcceptWire
   /** What else is served. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
@@ -92,6 +96,7 @@ export class GrpcServer {
     })
     listener.on(tls === null ? 'connection' : 'secureConnection', (socket: Socket) => injector.injectConnection(socket))
     listener.on('error', () => {})
+    if (listener instanceof TlsServer && options.handshakeLog) logTlsFailures(listener, 'rpc', options.handshakeLog)
   }
 
   static listen(options: GrpcServerOptions): Promise<GrpcServer> {
@@ -116,6 +121,12 @@ export class GrpcServer {
   /** The port in use. */
   get port(): number {
     return (this.#listener.address() as AddressInfo).port
+  }
+
+  /** Applies to connections accepted from now on. */
+  useTls(tls: TlsOptions): void {
+    assert(this.#listener instanceof TlsServer, 'The RPC port was opened with TLS')
+    this.#listener.setSecureContext(listenerTls(tls))
   }
 
   /** Ends every connection. */

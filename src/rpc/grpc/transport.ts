@@ -18,9 +18,14 @@ const DIAL_OPTIONS: ChannelOptions = {
 
 /** Links as gRPC streams. */
 export class GrpcTransport implements LinkTransport {
-  readonly #tls: TlsOptions | null
+  #tls: TlsOptions | null
 
   constructor(tls: TlsOptions | null) {
+    this.#tls = tls
+  }
+
+  /** Applies to connections opened from now on. */
+  useTls(tls: TlsOptions): void {
     this.#tls = tls
   }
 

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -169,31 +169,24 @@ export class Authority {
   readonly ca: Pem
   #serial = 1
 
-  constructor(name = 'Test Authority') {
+  /** @param parent makes this an intermediate CA */
+  constructor(name = 'Test Authority', parent?: Authority) {
     this.ca = this.#paths('ca')
-    openssl([
-      'req',
-      '-x509',
-      ...KEY,
-      '-keyout',
-      this.ca.key,
-      '-out',
-      this.ca.cert,
-      '-days',
-      '2',
-      '-subj',
-      `/CN=${name}`,
-    ])
+    const signer = parent === undefined ? [] : ['-CA', parent.ca.cert, '-CAkey', parent.ca.key]
+    const files = ['-keyout', this.ca.key, '-out', this.ca.cert]
+    openssl(['req', '-x509', ...KEY, ...files, ...signer, '-days', '2', '-subj', `/CN=${name}`])
   }
 
-  issue(name: string, subject: string): Pem {
+  /** `chain` appends this CA's certificate to the issued one. */
+  issue(name: string, subject: string, { rsa = false, days = 2, chain = false } = {}): Pem {
     const { cert, key } = this.#paths(name)
     const request = join(this.folder, `${name}.csr`)
     const extensions = join(this.folder, 'extensions')
     writeFileSync(extensions, 'subjectAltName=DNS:localhost,IP:127.0.0.1\n')
-    openssl(['req', ...KEY, '-keyout', key, '-out', request, '-subj', subject])
+    openssl(['req', ...(rsa ? RSA_KEY : KEY), '-keyout', key, '-out', request, '-subj', subject])
     const signer = ['-CA', this.ca.cert, '-CAkey', this.ca.key, '-set_serial', String(++this.#serial)]
-    openssl(['x509', '-req', '-in', request, ...signer, '-out', cert, '-days', '2', '-extfile', extensions])
+    openssl(['x509', '-req', '-in', request, ...signer, '-out', cert, '-days', String(days), '-extfile', extensions])
+    if (chain) appendFileSync(cert, readFileSync(this.ca.cert))
     return { cert, key }
   }
 
@@ -207,6 +200,7 @@ export class Authority {
 }
 
 const KEY = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
+const RSA_KEY = ['-newkey', 'rsa:2048', '-nodes']
 
 function openssl(args: string[]): void {
   execFileSync('openssl', args, { stdio: 'pipe' })

@@ -46,9 +46,9 @@ function serve({ id, listener, acceptedAt }: Extract<Order, { type: 'client' }>,
         return bridge(transport, channel.open(id, nothing))
       }
       transport.destroy()
-      this.failed('tlsFailed', remoteAddress)
+      this.failed('tlsFailed', remoteAddress, 'the subject of the client certificate is too large')
     },
-    failed: (failure, remoteAddress) => void tell(id, { type: 'failed', failure, remoteAddress }),
+    failed: (failure, remoteAddress, reason) => void tell(id, { type: 'failed', failure, remoteAddress, reason }),
   })
 }
 

@@ -24,7 +24,7 @@ export type Order =
 export type Note =
   /** Its stream is open from here on. */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)
-  | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string }
+  | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string; reason: string | null }
   /** From the node, all that it tells here. */
   | { type: 'ping' }
   | { type: 'pong'; residentBytes: number }

@@ -1,8 +1,8 @@
 import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Clock } from '../../../base/clock.ts'
-import type { Handle } from '../handle.ts'
-import type { HandshakeFailure, Outcome } from '../handshake.ts'
+import { type Handle, peerOf } from '../handle.ts'
+import { type HandshakeFailure, type Outcome, plainAddress } from '../handshake.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
 import { Channel } from './channel.ts'
 import { CHANNEL_FD, encodePort, type Note, type Order, type Port } from './messages.ts'
@@ -28,6 +28,8 @@ interface Pending extends Omit<Handover, 'handle'> {
   /** Null: it has left, and is closed here. */
   handle: Handle | null
   acceptedAtMs: number
+  /** The peer's address, for the log if the process never reports on this connection. */
+  address: string
 }
 
 /** The node's hold on one TLS process (`main.ts`), from its start to its end. */
@@ -89,7 +91,8 @@ export class TlsProcess {
   take({ port, handle, outcome, released }: Handover): void {
     const id = ++this.#lastId
     this.#idleLooks = 0
-    this.#pending.set(id, { port, handle, outcome, released, acceptedAtMs: this.#clock.monotonic() })
+    const address = plainAddress(peerOf(handle).address)
+    this.#pending.set(id, { port, handle, outcome, released, address, acceptedAtMs: this.#clock.monotonic() })
     if (!this.#sends) this.#sendNext()
   }
 
@@ -97,7 +100,7 @@ export class TlsProcess {
   retire(): void {
     if (this.#state !== 'serves') return
     this.#state = 'retires'
-    for (const id of this.#pending.keys()) this.#fail(id, 'handshakeAborted')
+    for (const id of this.#pending.keys()) this.#fail(id, 'handshakeAborted', null)
     this.#cancelTimer()
     this.#cancelTimer = this.#clock.after(LINGER_MS, () => this.#end(null))
     this.#endIfDone()
@@ -129,7 +132,7 @@ export class TlsProcess {
   #noted(id: number, note: Note): void {
     this.#silentLooks = 0
     if (note.type === 'pong') this.residentBytes = note.residentBytes
-    else if (note.type === 'failed') this.#fail(id, note.failure, note.remoteAddress)
+    else if (note.type === 'failed') this.#fail(id, note.failure, note.reason, note.remoteAddress)
     else if (note.type === 'opened') this.#opened(id, note)
   }
 
@@ -145,13 +148,13 @@ export class TlsProcess {
     outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate })
   }
 
-  #fail(id: number, failure: HandshakeFailure, remoteAddress = ''): void {
+  #fail(id: number, failure: HandshakeFailure, reason: string | null, remoteAddress?: string): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
     this.#pending.delete(id)
     letGo(pending)
     pending.released()
-    pending.outcome.failed(failure, remoteAddress)
+    pending.outcome.failed(failure, remoteAddress ?? pending.address, reason)
   }
 
   #lookLater(): void {
@@ -169,7 +172,7 @@ export class TlsProcess {
     const beforeMs = this.#clock.monotonic() - LOOK_MS
     for (const [id, { acceptedAtMs, port }] of this.#pending) {
       if (acceptedAtMs + port.limits.handshakeTimeoutMs > beforeMs) return
-      this.#fail(id, 'handshakeTimeouts')
+      this.#fail(id, 'handshakeTimeouts', 'the TLS process did not take the connection in time')
     }
   }
 
@@ -184,7 +187,7 @@ export class TlsProcess {
     if (this.#child.pid === undefined) return
     this.#child.kill('SIGKILL')
     this.#pipe.destroy()
-    for (const id of this.#pending.keys()) this.#fail(id, 'handshakeAborted')
+    for (const id of this.#pending.keys()) this.#fail(id, 'handshakeAborted', error && 'the TLS process failed')
     this.#channel.fail(error ?? new Error('The node stops'))
     this.#resolve(error)
   }

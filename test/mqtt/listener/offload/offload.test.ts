@@ -42,10 +42,11 @@ async function start({ listener: options, program = built, handshakeTimeoutMs = 
     return stopped
   })
   const given = { type: 'tls', tls: { ...NO_TLS, ...server }, ...options } as const
-  const opened = await open(given, { offload, handshakeTimeoutMs }, onOpen)
+  const opened = await open(given, { offload, handshakeTimeoutMs, logger }, onOpen)
   const { listener, seen } = opened
   return {
     ...{ ...opened, offload, manual },
+    warnings: () => logger.lines.filter(({ level }) => level === 'warn').map(({ fields }) => fields),
     errors: () => logger.lines.filter(({ level }) => level === 'error').map(({ fields }) => fields.error),
     /** Lets time pass, no faster than the processes answer. */
     async pass(seconds: number) {
@@ -111,6 +112,24 @@ describe('a client is served there as it is here', () => {
     await until(() => none.closed && listener.counters.tlsFailed === 1)
     expect(listener.counters).toMatchObject({ open: 1, handshaking: 0 })
     expect(await groupsServed(listener.port)).toEqual(CURVES)
+  })
+
+  test('an intermediate CA is trusted, its root is not, and the node logs why', async () => {
+    const issuing = new Authority('Issuing', authority)
+    onTestFinished(() => issuing.remove())
+    const issued = issuing.issue('device', '/O=acme/CN=device-2')
+    const { listener, fillUp, join, offload, warnings } = await start({
+      listener: { tls: { ...MUTUAL, ca: issuing.ca.cert } },
+    })
+    await fillUp()
+    const { node } = await join({ cert: readFileSync(issued.cert), key: readFileSync(issued.key) })
+    expect(offload.processes[0]!.connections).toBe(1)
+    expect(node.info.certificate?.commonName).toBe('device-2')
+    secure(listener, DEVICE)
+    await until(() => listener.counters.tlsFailed === 1)
+    expect(warnings()).toEqual([
+      { listener: 'test', address: '127.0.0.1', reason: expect.stringContaining('subject "device-1"') },
+    ])
   })
 
   test('a session that began here is resumed there', async () => {

@@ -1,0 +1,56 @@
+/** Explains failed server-side TLS handshakes, for the MQTT listeners, the HTTP API and RPC. */
+import type { Logger } from './logging.ts'
+
+/** An error from Node's TLS layer. `reason` is OpenSSL's text without its source location. */
+type TlsError = Error & { code?: string | undefined; reason?: string }
+
+interface TcpSocket {
+  readonly remoteAddress?: string | undefined
+  readonly bytesRead: number
+}
+
+interface FailedSocket extends TcpSocket {
+  readonly authorizationError?: unknown
+  /** The TCP socket below. Node has no public accessor for it, and a closed TLS socket does not know its peer. */
+  readonly _parent?: TcpSocket | null
+}
+
+interface TlsServer {
+  on(event: 'connection', listener: (socket: TcpSocket) => void): unknown
+  on(event: 'tlsClientError', listener: (error: TlsError, socket: FailedSocket) => void): unknown
+}
+
+const NOT_TLS = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_HTTP_REQUEST', 'ERR_SSL_PACKET_LENGTH_TOO_LONG']
+
+export const CLOSED_DURING_TLS =
+  'the client closed the connection during the TLS handshake; it may not trust the server certificate'
+
+export function describeTlsError({ code = '', reason, message }: TlsError): string {
+  if (code === 'ECONNRESET') return CLOSED_DURING_TLS
+  if (NOT_TLS.includes(code)) return `the client does not use TLS (${reason})`
+  if (code.includes('_ALERT_')) return `the client aborted the handshake (${reason})`
+  return reason ?? message
+}
+
+/** @param error `authorizationError` of the socket, which is an OpenSSL code such as CERT_HAS_EXPIRED */
+export function describeRejectedCertificate(error: unknown): string {
+  return `the client certificate failed verification against tls.ca (${error})`
+}
+
+/**
+ * Logs the failed handshakes of a listening server. A connection that closes without sending a byte is a TCP health check, and
+ * is not logged.
+ *
+ * @param log must be rate limited
+ */
+export function logTlsFailures(server: TlsServer, listener: string, log: Logger): void {
+  // Node caches the address when it is first read, so it is still known after the socket has closed.
+  server.on('connection', (socket) => void socket.remoteAddress)
+  server.on('tlsClientError', (error, socket) => {
+    const { remoteAddress: address, bytesRead } = socket._parent ?? socket
+    if (bytesRead === 0 && error.code === 'ECONNRESET') return
+    const { authorizationError } = socket
+    const reason = authorizationError ? describeRejectedCertificate(authorizationError) : describeTlsError(error)
+    log.warn({ listener, address, reason }, 'TLS handshake failed')
+  })
+}

@@ -1,0 +1,129 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { type Credentials, loadCredentials, type PemFiles, stampOf } from './certificates.ts'
+import type { CertificateCounters } from './contract.ts'
+
+const CHECK_MS = 10_000
+
+export interface ReloaderOptions {
+  /** The configuration key above `tls`: `mqtt.listeners.<name>`, `api` or `rpc`. */
+  endpoint: string
+  files: PemFiles
+  clock: Clock
+  logger: Logger
+  /** Interval between checks for changed files. Default 10 s. */
+  everyMs?: number | undefined
+  /** Updated in place, for an owner that publishes the counters itself. */
+  counters?: CertificateCounters
+}
+
+/** Keeps the TLS credentials of one endpoint (an MQTT listener, the HTTP API or RPC) in step with their files. */
+export class CertificateReloader implements MetricSource {
+  readonly #options: ReloaderOptions
+  readonly #counters: CertificateCounters
+  #current: Credentials
+  /** Stamp of the files that were last read, whether or not they were usable. */
+  #stamp: string
+  #use: (credentials: Credentials) => void = () => {}
+  #cancelCheck = () => {}
+  #stopped = false
+
+  private constructor(options: ReloaderOptions, credentials: Credentials) {
+    this.#options = options
+    this.#counters = options.counters ?? {
+      certificateExpiresAtMs: 0,
+      certificateReloads: 0,
+      certificateReloadsFailed: 0,
+    }
+    this.#current = credentials
+    this.#stamp = credentials.stamp
+    this.#recordExpiry()
+  }
+
+  /** Reads the files. Rejects with CONFIG_INVALID if they are unusable. */
+  static async open(options: ReloaderOptions): Promise<CertificateReloader> {
+    return new CertificateReloader(options, await loadCredentials(options.endpoint, options.files))
+  }
+
+  get current(): Credentials {
+    return this.#current
+  }
+
+  /** Polls the files until {@link stop}, and calls `use` after each change that passes validation. */
+  watch(use: (credentials: Credentials) => void): void {
+    this.#use = use
+    this.#scheduleCheck()
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#cancelCheck()
+  }
+
+  /** Reads the files now. If they are unusable, it rejects and the previous credentials stay in use. */
+  async reload(): Promise<void> {
+    try {
+      const credentials = await loadCredentials(this.#options.endpoint, this.#options.files)
+      this.#use(credentials)
+      this.#current = credentials
+    } catch (error) {
+      this.#counters.certificateReloadsFailed++
+      throw error
+    }
+    this.#counters.certificateReloads++
+    this.#recordExpiry()
+  }
+
+  collect(sink: MetricSink): void {
+    const { endpoint } = this.#options
+    for (const [file, expiresAtMs] of this.#expiries()) {
+      const help = 'Earliest expiry in the certificate chain or CA bundle in use, in seconds since 1970'
+      sink.gauge('flockmq_certificate_expires_timestamp_seconds', help, expiresAtMs / 1_000, { endpoint, file })
+    }
+    const { certificateReloads, certificateReloadsFailed } = this.#counters
+    const help = 'Reloads of changed certificate files'
+    sink.counter('flockmq_certificate_reloads_total', help, certificateReloads, { endpoint, result: 'ok' })
+    sink.counter('flockmq_certificate_reloads_total', help, certificateReloadsFailed, { endpoint, result: 'failed' })
+  }
+
+  #expiries(): [file: 'cert' | 'ca', expiresAtMs: number][] {
+    const { chainExpiresAtMs, caExpiresAtMs } = this.#current
+    if (caExpiresAtMs === null) return [['cert', chainExpiresAtMs]]
+    return [
+      ['cert', chainExpiresAtMs],
+      ['ca', caExpiresAtMs],
+    ]
+  }
+
+  #recordExpiry(): void {
+    const { endpoint, files, clock, logger } = this.#options
+    this.#counters.certificateExpiresAtMs = this.#current.expiresAtMs
+    for (const [file, expiresAtMs] of this.#expiries()) {
+      if (expiresAtMs > clock.now()) continue
+      const fields = { endpoint, path: files[file], ended: new Date(expiresAtMs).toISOString() }
+      if (file === 'ca') logger.warn(fields, 'A CA certificate has expired: certificates that it issued are refused')
+      else logger.warn(fields, 'The certificate has ended, and clients refuse it: replace its files')
+    }
+  }
+
+  #scheduleCheck(): void {
+    if (this.#stopped) return
+    const { clock, everyMs = CHECK_MS } = this.#options
+    this.#cancelCheck = clock.after(everyMs, () => void this.#check().finally(() => this.#scheduleCheck()))
+  }
+
+  async #check(): Promise<void> {
+    const { endpoint, files, logger } = this.#options
+    const stamp = await stampOf(files)
+    if (stamp === this.#stamp || this.#stopped) return
+    this.#stamp = stamp
+    try {
+      await this.reload()
+      logger.info({ endpoint }, 'New certificates are in use')
+    } catch (error) {
+      const fields = { endpoint, error: (error as Error).message }
+      logger.warn(fields, 'Cannot use the changed certificates: the old ones stay')
+    }
+  }
+}
