@@ -19,6 +19,8 @@ export type StoredPassword = { readonly text: string; readonly salt: Buffer; rea
 /** Cost of new hashes: 32 MiB and about 100 ms of one core. Source: RFC 7914; OWASP's table starts here. */
 const SCRYPT = { log2Cost: 15, blockSize: 8, parallel: 1 }
 const SALT_BYTES = 16
+/** mosquitto 2.0 rejects a password file with any other salt length. */
+const MOSQUITTO_SALT_BYTES = 12
 const HASH_BYTES = 32
 /** A file may not make one login take more memory than this. */
 const SCRYPT_BYTES_MAX = 256 * 1024 * 1024
@@ -102,7 +104,7 @@ export async function hashPassword(password: string | Uint8Array, cost = SCRYPT)
 
 /** A new hash that mosquitto reads too. */
 export async function hashPasswordForMosquitto(password: string, iterations = PBKDF2_ITERATIONS): Promise<string> {
-  const salt = randomBytes(SALT_BYTES)
+  const salt = randomBytes(MOSQUITTO_SALT_BYTES)
   const hash = await pbkdf2Async(password, salt, iterations, 64, 'sha512')
   return `$7$${iterations}$${salt.toString('base64')}$${hash.toString('base64')}`
 }
