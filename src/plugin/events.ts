@@ -44,6 +44,8 @@ const PACKET_ID = { packetId: 'number' } as const
 /** `receiver`: node, inbox, group or plugin. */
 const ROUTE = { filter: 'string', receiver: 'string' } as const
 const CONNECTION = { address: 'string', listener: 'string', protocol: 'number', user: 'string' } as const
+/** `initiator` is `client` (it sent DISCONNECT), `network` (the transport was lost) or `broker`. */
+const CLOSE = { initiator: 'string', message: 'string' } as const
 
 export const EVENTS = {
   // Connections
@@ -61,7 +63,7 @@ export const EVENTS = {
       ...['timeout', 'connection-lost', 'server-busy', 'quota', 'unavailable', 'redirected', 'stopping'],
       ...['taken-over', 'kicked', 'internal'],
     ],
-    detail: { ...CONNECTION, message: 'string' },
+    detail: { ...CONNECTION, ...CLOSE, claimedTenant: 'string' },
   },
   'client.disconnected': {
     level: 'debug',
@@ -73,7 +75,7 @@ export const EVENTS = {
       ...['not-authorized', 'auth-failed', 'auth-expired', 'banned'],
       ...['rate', 'quota', 'server-busy', 'unavailable', 'internal'],
     ],
-    detail: { ...CONNECTION, message: 'string', connectedMs: 'number' },
+    detail: { ...CONNECTION, ...CLOSE, connectedMs: 'number' },
   },
   'client.authenticated-again': { level: 'debug', sentence: 'A re-authentication succeeded.', detail: CONNECTION },
   'client.pinged': { level: 'debug', sentence: 'A PINGREQ arrived.' },

@@ -175,6 +175,61 @@ describe('the log', () => {
     expect(clock.pending).toBe(0)
   })
 
+  function logScene(level: 'debug' | 'info' = 'info') {
+    const { bus, clock, logger } = scene()
+    const log = new EventLog({ clock, logger, level, linesMax: 2, periodMs: 1_000 }, bus.drops)
+    bus.add(log)
+    log.start()
+    return { bus, clock, logger }
+  }
+
+  test.each([
+    ['info', ['info broker']],
+    ['debug', ['debug client', 'debug network', 'info broker']],
+  ] as const)('at level %s logs these disconnects: %s', (level, expected) => {
+    const { bus, logger } = logScene(level)
+    for (const initiator of ['client', 'network', 'broker']) {
+      bus.report('client.disconnected', acme, 'c', 0, {
+        reason: initiator === 'broker' ? 'kicked' : 'by-client',
+        initiator,
+      })
+    }
+    expect(logger.lines.map((line) => `${line.level} ${line.fields.initiator}`)).toEqual(expected)
+  })
+
+  test('a noisy reason or tenant hides no other, and each has its own count of suppressed lines', () => {
+    const { bus, clock, logger } = logScene()
+    const disconnect = (name: string, reason: 'keep-alive' | 'taken-over') =>
+      bus.report('client.disconnected', tenant(name), 'c', 0, { reason, initiator: 'broker' })
+    for (let i = 0; i < 100; i++) disconnect('acme', 'keep-alive')
+    disconnect('acme', 'taken-over')
+    disconnect('other', 'keep-alive')
+    clock.advance(1_000)
+    expect(logger.lines.map(({ fields }) => [fields.tenant, fields.reason, fields.count])).toEqual([
+      ['acme', 'keep-alive', undefined],
+      ['acme', 'keep-alive', undefined],
+      ['acme', 'taken-over', undefined],
+      ['other', 'keep-alive', undefined],
+      ['acme', 'keep-alive', 98],
+    ])
+  })
+
+  test('failed logins with invented tenants and long names are bounded, and all are counted', () => {
+    const { bus, clock, logger } = logScene()
+    const long = 'x'.repeat(60_000)
+    for (let i = 0; i < 5_000; i++) {
+      const detail = { reason: 'bad-credentials', user: long, claimedTenant: `t${i % 1_000}` } as const
+      bus.report('client.refused', tenant(''), long, 0x86, detail)
+    }
+    const written = logger.lines.length
+    expect(written).toBe(100)
+    expect(logger.lines[0]!.fields.tenant).toBe('t0')
+    expect(JSON.stringify(logger.lines[0]).length).toBeLessThan(1_000)
+    clock.advance(1_000)
+    const suppressed = logger.lines.slice(written).reduce((sum, { fields }) => sum + Number(fields.count), 0)
+    expect(written + suppressed).toBe(5_000)
+  })
+
   test('sums up what was dropped, once a period and only where it rose', async () => {
     const { bus, clock, logger } = scene()
     const log = new EventLog({ clock, logger, level: 'debug', linesMax: 2, periodMs: 1_000 }, bus.drops)

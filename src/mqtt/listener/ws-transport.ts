@@ -104,7 +104,9 @@ export class WsTransport implements Transport {
     const data = frames.read(chunk)
     if (data.length > 0) this.onData(data)
     if (frames.text && !this.#ended) {
-      this.#error ??= new Error('The client sent a text message [MQTT-6.0.0-1]')
+      this.#error ??= Object.assign(new Error('The client sent a text message [MQTT-6.0.0-1]'), {
+        code: 'WS_ERR_TEXT_MESSAGE',
+      })
       this.#close(1003)
     }
     if (frames.last !== null) pass(frames.last)
