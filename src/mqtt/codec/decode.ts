@@ -21,8 +21,8 @@ import { finish, refusal, refusalOf } from './refusal.ts'
 
 const CLIENT_ONLY = bits(PACKET.CONNECT, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE, PACKET.PINGREQ)
 const SERVER_ONLY = bits(PACKET.CONNACK, PACKET.SUBACK, PACKET.UNSUBACK, PACKET.PINGRESP)
-/** These carry the fixed-header flags 0010 [MQTT-3.8.1-1] [MQTT-3.10.1-1]; PUBREL is checked with the acks. */
-const FLAGS_0010 = bits(PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE)
+/** These carry the fixed-header flags 0010 [MQTT-3.6.1-1] [MQTT-3.8.1-1] [MQTT-3.10.1-1]. */
+const FLAGS_0010 = bits(PACKET.PUBREL, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE)
 
 /**
  * Decodes the frame whose body is [body, end) of `buffer`; the fixed header stands before it, as a `FrameReader`
@@ -40,18 +40,11 @@ export function decodePacket(
 ): Packet | DecodeError {
   const type = first >> 4
   const fromServer = direction === 'from-server'
-  if (((fromServer ? CLIENT_ONLY : SERVER_ONLY) & (1 << type)) !== 0) {
-    return refusal(REASON.PROTOCOL_ERROR, `packet type ${type} is not sent by this side`)
-  }
+  const invalid = checkFirstByte(first, version, direction)
+  if (invalid !== null) return invalid
   if (type === PACKET.CONNECT) return decodeConnect(buffer, first, body, end)
   if (type === PACKET.PUBLISH) return decodePublish(buffer, first, body, end, version, fromServer)
   if (type >= PACKET.PUBACK && type <= PACKET.PUBCOMP) return decodeAck(buffer, first, body, end, version)
-  if (type === 0 || (type === PACKET.AUTH && version < 5)) {
-    return refusal(REASON.MALFORMED_PACKET, `packet type ${type} is reserved`)
-  }
-  if (!hasRequiredFlags(first, version)) {
-    return refusal(REASON.MALFORMED_PACKET, `fixed header flags are wrong: 0x${(first & 0x0f).toString(16)}`)
-  }
   if (version === 5 && !isMinimalLength(buffer, first, body, end)) {
     return refusal(REASON.MALFORMED_PACKET, 'remaining length is not minimal')
   }
@@ -78,6 +71,22 @@ export function decodePacket(
   }
 }
 
+/**
+ * Checks the packet type and flags, so that a connection can be closed without waiting for the rest of an invalid packet.
+ * The flags of CONNECT are left to its decoder, because MQTT 3.1 ignores them and the version comes later in the packet.
+ */
+export function checkFirstByte(first: number, version: ProtocolVersion, direction: Direction): DecodeError | null {
+  const type = first >> 4
+  if (((direction === 'from-server' ? CLIENT_ONLY : SERVER_ONLY) & (1 << type)) !== 0) {
+    return refusal(REASON.PROTOCOL_ERROR, `packet type ${type} is not sent by this side`)
+  }
+  if (type === 0 || (type === PACKET.AUTH && version < 5)) {
+    return refusal(REASON.MALFORMED_PACKET, `packet type ${type} is reserved`)
+  }
+  if (type === PACKET.CONNECT || hasRequiredFlags(first, version)) return null
+  return refusal(REASON.MALFORMED_PACKET, `fixed header flags are wrong: 0x${(first & 0x0f).toString(16)}`)
+}
+
 function bits(...types: number[]): number {
   return types.reduce((all, type) => all | (1 << type), 0)
 }
@@ -85,7 +94,10 @@ function bits(...types: number[]): number {
 /** In 3.1 the packets with flags 0010 are themselves sent at QoS 1, and again with DUP (MQTT 3.1 section 2.1). */
 function hasRequiredFlags(first: number, version: ProtocolVersion): boolean {
   const flags = first & 0x0f
-  if ((FLAGS_0010 & (1 << (first >> 4))) === 0) return flags === 0
+  const type = first >> 4
+  // QoS 3 does not exist [MQTT-3.3.1-4], and QoS 0 has no DUP [MQTT-3.3.1-2].
+  if (type === PACKET.PUBLISH) return (flags & 0b0110) !== 0b0110 && (flags & 0b1110) !== 0b1000
+  if ((FLAGS_0010 & (1 << type)) === 0) return flags === 0
   return flags === 2 || (version === 3 && flags === 10)
 }
 

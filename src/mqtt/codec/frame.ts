@@ -34,6 +34,8 @@ export class FrameReader {
   body = 0
   /** Offset after the frame. */
   end = 0
+  /** Valid after {@link FRAME_TOO_LARGE}: the size that the frame announced, fixed header included. */
+  announcedBytes = 0
 
   #packetBytesMax: number
   #chunk: Buffer = NOTHING
@@ -51,6 +53,15 @@ export class FrameReader {
   /** Applies from the next frame header on. */
   setPacketBytesMax(packetBytesMax: number): void {
     this.#packetBytesMax = packetBytesMax
+  }
+
+  get packetBytesMax(): number {
+    return this.#packetBytesMax
+  }
+
+  /** After {@link FRAME_MORE}: the first byte of the incomplete frame, or -1 if none has begun. */
+  get incompleteFirst(): number {
+    return this.#carried > 0 ? this.#carry[0]! : -1
   }
 
   /** Bytes of memory held between turns: the cut frame's copy, and what was pushed and not taken yet. */
@@ -107,7 +118,7 @@ export class FrameReader {
       length = lengthValue(chunk, start + 1, body)
     }
     const end = body + length
-    if (end - start > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, chunk[start]!)
+    if (end - start > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, chunk[start]!, end - start)
     if (end > limit) return this.#keepTail(end - start)
     this.#at = end
     return this.#present(chunk, start, body, end)
@@ -122,8 +133,9 @@ export class FrameReader {
     return FRAME_READY
   }
 
-  #fail(failure: typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE, first: number): FrameStatus {
+  #fail(failure: typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE, first: number, announcedBytes = 0): FrameStatus {
     this.first = first
+    this.announcedBytes = announcedBytes
     this.#failure = failure
     this.#release()
     return failure
@@ -139,7 +151,7 @@ export class FrameReader {
     if (body < 0) return this.#fail(FRAME_MALFORMED, this.#carry[0]!)
     if (body === 0) return this.#more()
     const end = body + lengthValue(this.#carry, 1, body)
-    if (end > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, this.#carry[0]!)
+    if (end > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, this.#carry[0]!, end)
     this.#take(Math.min(end - this.#carried, this.#chunk.length - this.#at), end)
     if (this.#carried < end) return this.#more()
     const frame = this.#carry

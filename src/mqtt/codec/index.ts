@@ -1,5 +1,5 @@
 export { ACK_BYTES_MAX, AckView, isPingreq, parseAck, writeAck, writePingresp } from './ack.ts'
-export { decodePacket } from './decode.ts'
+export { checkFirstByte, decodePacket } from './decode.ts'
 export { encodePacket, encodeWithin } from './encode.ts'
 export { decodeForwarded, encodeForwarded, type ForwardedProperties } from './forwarded.ts'
 export {
@@ -11,8 +11,8 @@ export {
   type FrameStatus,
 } from './frame.ts'
 export type * from './packet.ts'
-export { type Direction, PACKET, type ProtocolVersion } from './packet-type.ts'
+export { type Direction, PACKET, type ProtocolVersion, packetName } from './packet-type.ts'
 export { checkTopicName, forwardProperties, PublishView, parsePublish } from './publish.ts'
 export { PublishOut, publishSize, writePublish } from './publish-out.ts'
 export { connackReturnCode, isReasonAllowed, REASON, type ReasonCode, reasonName } from './reason.ts'
-export { isStrictUtf8 } from './utf8.ts'
+export { hasControlCharacters, isStrictUtf8 } from './utf8.ts'

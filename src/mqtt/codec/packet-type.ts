@@ -17,6 +17,11 @@ export const PACKET = {
   AUTH: 15,
 } as const
 
+/** The name of a packet type for messages, such as `PUBLISH`. */
+export function packetName(type: number): string {
+  return Object.keys(PACKET)[type - 1] ?? 'reserved'
+}
+
 /** The protocol levels: 3 is MQTT 3.1 ("MQIsdp"), 4 is 3.1.1, 5 is 5.0. */
 export type ProtocolVersion = 3 | 4 | 5
 

@@ -32,6 +32,11 @@ export function decodeUtf8(buffer: Buffer, start: number, end: number): string |
   return kind === UTF8_ASCII ? buffer.toString('latin1', start, end) : buffer.toString('utf8', start, end)
 }
 
+/** True if the text has a control character or a non-character, which a server may refuse (MQTT 5.0 1.5.4, 5.4.9). */
+export function hasControlCharacters(text: string): boolean {
+  return /[\p{Cc}\p{Noncharacter_Code_Point}]/u.test(text)
+}
+
 /** The general case, by the table of RFC 3629 section 4. */
 function isStrictFrom(bytes: Uint8Array, start: number, end: number): boolean {
   let i = start

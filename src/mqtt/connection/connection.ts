@@ -10,14 +10,17 @@ import { NO_QUOTAS, type Permissions, type TenantSettings, type TenantUse } from
 import {
   ACK_BYTES_MAX,
   AckView,
+  checkFirstByte,
   decodePacket,
   FRAME_MORE,
   FRAME_READY,
   FRAME_TOO_LARGE,
   FrameReader,
+  type FrameStatus,
   isPingreq,
   PACKET,
   type ProtocolVersion,
+  packetName,
   parseAck,
   REASON,
   writeAck,
@@ -340,7 +343,7 @@ export class Connection implements Subscriber {
       if (this.#blocks > 0) break
       const status = reader.next()
       if (status !== FRAME_READY) {
-        if (status !== FRAME_MORE) this.#malformed(status === FRAME_TOO_LARGE)
+        this.#checkUnfinished(status)
         break
       }
       if (reader.first >> 4 === PACKET.PUBLISH && this.#open) {
@@ -444,8 +447,13 @@ export class Connection implements Subscriber {
     if (failure !== 0) return this.fail(failure, 'An acknowledgement is malformed')
     const { type, packetId } = ackView
     const failed = ackView.reasonCode >= 0x80
-    if (this.front.events.messages || failed) this.#tellAck()
     const outbound = this.outbound!
+    const expected = type === PACKET.PUBREL ? 0 : outbound.expectedInstead(type, packetId)
+    if (expected !== 0) {
+      const reason = `${packetName(type)} for packet id ${packetId}, which awaits ${packetName(expected)}`
+      return this.fail(REASON.PROTOCOL_ERROR, reason)
+    }
+    if (this.front.events.messages || failed) this.#tellAck()
     if (type === PACKET.PUBACK) outbound.onPuback(packetId)
     else if (type === PACKET.PUBCOMP) outbound.onPubcomp(packetId)
     else if (type === PACKET.PUBREC) {
@@ -486,9 +494,17 @@ export class Connection implements Subscriber {
     this.output.shrink(at + ACK_BYTES_MAX - end)
   }
 
-  #malformed(tooLarge: boolean): void {
-    if (tooLarge) this.fail(REASON.PACKET_TOO_LARGE, 'The packet is larger than the announced maximum')
-    else this.fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
+  /** Judges a frame that is incomplete or that the reader rejected. An invalid first byte takes precedence over its length. */
+  #checkUnfinished(status: FrameStatus): void {
+    const reader = this.#reader
+    const first = status === FRAME_MORE ? reader.incompleteFirst : reader.first
+    if (first < 0) return
+    const invalid = checkFirstByte(first, this.version, 'from-client')
+    if (invalid !== null) return this.fail(invalid.reasonCode, invalid.message)
+    if (status === FRAME_MORE) return
+    if (status !== FRAME_TOO_LARGE) return this.fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
+    const packet = `${packetName(first >> 4)} of ${reader.announcedBytes} bytes`
+    this.fail(REASON.PACKET_TOO_LARGE, `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`)
   }
 
   /** The client broke a rule. */

@@ -9,6 +9,7 @@ import { hashBytes } from '../../base/fnv.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { ReservedTopics } from '../../plugin/index.ts'
+import { hasControlCharacters } from '../codec/index.ts'
 
 /** Slots: a power of two. With topics of 256 bytes at most some 20 MB. */
 const SLOTS = 1 << 15
@@ -24,6 +25,8 @@ export interface TopicSlot {
   entry: TopicEntry
   /** No client may publish there. */
   reserved: boolean
+  /** Kept here so that a change of `rejectControlCharacters` also applies to cached topics and topic aliases. */
+  hasControlCharacters: boolean
 }
 
 export class TopicCache {
@@ -57,7 +60,8 @@ export class TopicCache {
   /** Remembers the entry under a copy of the topic's bytes: in place of a dead one, else of any of its set. */
   keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
     const reserved = this.#reserved.has(tenant, entry.topic)
-    const slot = { tenant, bytes: Uint8Array.from(buffer.subarray(start, end)), entry, reserved }
+    const bytes = Uint8Array.from(buffer.subarray(start, end))
+    const slot = { tenant, bytes, entry, reserved, hasControlCharacters: hasControlCharacters(entry.topic) }
     if (end - start > TOPIC_BYTES_MAX) return slot
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK

@@ -15,7 +15,7 @@ import { PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } fro
 import type { Traffic } from '../connection/traffic.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
-import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds } from './packet-ids.ts'
+import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
 import { keptBytes, Share, type Unfinished } from './share.ts'
 import { OutboundAliases } from './topic-alias.ts'
 
@@ -48,6 +48,8 @@ export interface OutboundOptions {
   clientTopicAliasMax: number
   /** True where the session's queue is in the inbox service: then ids below 32,768 are the queue's. */
   persistent: boolean
+  /** True if the session existed before this connection. */
+  resumed?: boolean
   /** Bytes that may wait in the output before QoS 0 is dropped and QoS 1 and 2 wait. */
   waitingBytesMax: number
   /** Of what waits so, where the session has no inbox. */
@@ -91,6 +93,12 @@ interface Outstanding {
   received: boolean
 }
 
+/** The acknowledgement that a packet id awaits, indexed by its state; 0 if the id is not in flight. */
+const AWAITED = new Uint8Array(RESERVED + 1)
+AWAITED[AWAITS_PUBACK] = PACKET.PUBACK
+AWAITED[AWAITS_PUBREC] = PACKET.PUBREC
+AWAITED[AWAITS_PUBCOMP] = PACKET.PUBCOMP
+
 const NO_ENTRIES = new Map<number, Outstanding>()
 const scratch = new Publication()
 
@@ -116,6 +124,10 @@ export class Outbound {
   /** Called when room came back after {@link sendMessage} refused. */
   onRoom: (() => void) | null = null
   #resuming = false
+  /** PUBRELs sent in answer to a repeated or unknown PUBREC. Each may bring a PUBCOMP after its packet id was reused. */
+  #extraPubrels = 0
+  /** The session was resumed and the client has not acknowledged anything on this connection yet. */
+  #mayAckEarlierConnection: boolean
   /** The message whose acknowledgement is timed, and since when; 0 = none. */
   #timedId = 0
   #timedSinceMs = 0
@@ -123,6 +135,7 @@ export class Outbound {
 
   constructor(options: OutboundOptions) {
     this.#options = options
+    this.#mayAckEarlierConnection = options.resumed === true
     // Only inboxes push entries, and only to persistent sessions.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
@@ -132,7 +145,7 @@ export class Outbound {
   /** Packet ids for a group's entries: committed by the group before they are sent, free again when it is rid of them. */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
-      take: () => this.#ids.take(AWAITS_PUBREC),
+      take: () => this.#ids.take(RESERVED),
       free: (packetId) => this.#freeUnused(packetId),
     }
   }
@@ -227,6 +240,29 @@ export class Outbound {
     return true
   }
 
+  /**
+   * Call once for each PUBACK, PUBREC and PUBCOMP, before it is handled. Returns the packet type that the id awaits if
+   * `type` is a protocol error (MQTT 5.0 4.3.2, 4.3.3), and 0 otherwise. An id that is not in flight is never an error.
+   */
+  expectedInstead(type: number, id: number): number {
+    const state = this.#entries.get(id)?.state ?? this.#ids.state(id)
+    const expected = AWAITED[state]!
+    if (type === expected) {
+      this.#mayAckEarlierConnection = false
+      return 0
+    }
+    if (type === PACKET.PUBREC && (expected === 0 || expected === PACKET.PUBCOMP)) {
+      this.#extraPubrels++
+      return 0
+    }
+    if (type === PACKET.PUBCOMP && this.#extraPubrels > 0) {
+      this.#extraPubrels--
+      return 0
+    }
+    // The ids of a shared group's QoS 1 messages are not stored, so a late PUBACK can meet a QoS 2 message with the same id.
+    return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
+  }
+
   /** PUBACK. False for an id that waits for none. */
   onPuback(id: number): boolean {
     if (id === this.#timedId) this.#timed()
@@ -247,6 +283,8 @@ export class Outbound {
     const entry = this.#entries.get(id)
     if (entry !== undefined) return this.#onEntryPubrec(id, entry, failed)
     const state = this.#ids.state(id)
+    // Its PUBLISH is about to be sent again. A PUBREL before that would make the client accept the message twice.
+    if (state === RESERVED) return true
     if (state !== AWAITS_PUBREC && state !== AWAITS_PUBCOMP) return false
     if (failed) {
       this.#free(id) // MQTT 5.0 4.3.3: a PUBREC of 0x80 or more ends the exchange
@@ -323,14 +361,14 @@ export class Outbound {
 
   #hold(feed: Feed, entry: FeedEntry): void {
     // The client may have it by this id from an earlier connection: no other message gets that.
-    if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, AWAITS_PUBREC)
+    if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
     this.#held.push({ feed, entry })
     this.#options.target.onRoom = this.#resume
   }
 
   #sendEntry(feed: Feed, entry: FeedEntry): void {
     if (entry.released) {
-      if (entry.packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(entry.packetId, AWAITS_PUBCOMP)
+      if (entry.packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(entry.packetId, RESERVED)
       const { packetId, sequence } = entry
       this.#entries.set(packetId, { feed, sequence, state: AWAITS_PUBCOMP, taken: false, received: false })
       this.inFlight++
@@ -348,8 +386,8 @@ export class Outbound {
       return this.#options.dropped(1, 'slow-consumer', message.topic, 0)
     }
     const taken = entry.packetId === 0 && entry.qos > 0
-    const id = taken ? this.#ids.take(AWAITS_PUBREC) : entry.packetId
-    if (id >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(id, AWAITS_PUBREC)
+    const id = taken ? this.#ids.take(RESERVED) : entry.packetId
+    if (id >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(id, RESERVED)
     if (entry.qos > 0) {
       if (entry.packetId !== 0 && entry.packetId < OTHER_IDS && entry.sequence > this.sentUpTo)
         this.sentUpTo = entry.sequence

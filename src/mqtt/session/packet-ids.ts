@@ -6,6 +6,8 @@ export const AWAITS_PUBREC = 2
 export const AWAITS_PUBCOMP = 3
 /** Acknowledged to the end by the client, and not yet where the id is stored. */
 export const AWAITS_TRIM = 4
+/** Set aside for an inbox entry. The entry itself has the state of the exchange, once it is sent. */
+export const RESERVED = 5
 
 const FIRST_SIZE = 32
 const NO_STATES = new Uint8Array(0)

@@ -92,8 +92,8 @@ const CODEC: readonly Mutation[] = [
   },
   {
     file: 'mqtt/codec/frame.ts',
-    before: 'if (end - start > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, chunk[start]!)',
-    after: 'if (end - start > this.#packetBytesMax + 1) return this.#fail(FRAME_TOO_LARGE, chunk[start]!)',
+    before: 'if (end - start > this.#packetBytesMax) return this.#fail(FRAME_TOO_LARGE, chunk[start]!, end - start)',
+    after: 'if (end - start > this.#packetBytesMax + 1) return this.#fail(FRAME_TOO_LARGE, chunk[start]!, end - start)',
     caughtBy: 'a packet over the announced size ends the connection with 0x95',
   },
   {
