@@ -2,7 +2,8 @@
 # Give all nodes one secret in the environment, FLOCKMQ_CLUSTER_SECRET, or under cluster.secret. Clients and operators are
 # served on loopback until you open that too: mqtt.listeners.tcp.host with plugins.auth, api.host with api.token.
 # Made by `flockmq config example --cluster`; check yours with `flockmq config check -c FILE`.
-# Numbers may carry units: 64KiB, 1MiB, 500ms, 10s, 2h.
+# Numbers may carry units: 100k, 10M (powers of 1000), 64Ki, 10MiB (powers of 1024), 500ms, 1m30s, 2h.
+# Values may refer to the environment: ${NAME} or ${NAME:-default}. Write $${ for a literal ${.
 # The environment (FLOCKMQ_API_PORT=8091) comes before this file, and --set api.port=8091 before both.
 
 # This process.
@@ -60,6 +61,8 @@ cluster:
   # Shared by all nodes: encrypts gossip and authenticates links. The first encrypts, all decrypt, so that it
   # can be changed node by node.
   #secret: []
+  # File to read `secret` from at start-up, one item per line.
+  #secretFile:
   # Lets a node listen beyond loopback without a secret: whoever reaches the port may join.
   #insecure: false
 
@@ -209,12 +212,16 @@ api:
   # Bearer token that may do everything. Without a value: only `tokens` count, and without any no token is
   # asked for.
   #token:
+  # File to read `token` from at start-up.
+  #tokenFile:
   # Tokens that may do less, by a name of your choice.
   tokens:
     # One key for each token, such as:
     # name:
     #   # The bearer token itself. Without a value: refused.
     #   token:
+    #   # File to read `token` from at start-up.
+    #   tokenFile:
     #   # What it may do, each role with all before it: look; publish and read messages; look after clients and
     #   # nodes; change the cluster, and what tenants may. (one of read, publish, operate, admin)
     #   role: read
@@ -235,6 +242,8 @@ metrics:
     #url:
     # Its token; for version 1 `user:password`. Without a value: none is sent.
     #token:
+    # File to read `token` from at start-up.
+    #tokenFile:
     # Time from one push to the next. (an integer from 1 to 3600 seconds)
     #periodSeconds: 10
 
@@ -264,6 +273,8 @@ plugins:
     # What signer and broker share, at least 32 bytes; for the algorithms HS256, HS384 and HS512. Without a
     # value: keys come from jwks or keyFile.
     #secret:
+    # File to read `secret` from at start-up.
+    #secretFile:
     # Signatures that are taken. (a list of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512,
     # EdDSA, HS256, HS384, HS512)
     #algorithms: [ RS256, ES256, EdDSA ]
@@ -306,6 +317,8 @@ plugins:
     #checkUrl:
     # Headers of every call, such as 'Authorization: Bearer ...'.
     #headers: []
+    # File to read `headers` from at start-up, one item per line.
+    #headersFile:
     # Calls at a time to each URL; the others wait, within plugins.deadlineMs. (an integer from 1 to 10000)
     #callsMax: 50
     # How long a check that allowed something holds; what is withdrawn ends within this time. (an integer from
@@ -339,6 +352,8 @@ plugins:
     #   url:
     #   # Headers of a webhook's calls, such as 'Authorization: Bearer ...'.
     #   headers: []
+    #   # File to read `headers` from at start-up, one item per line.
+    #   headersFile:
     #   # Events in one call of a webhook. (an integer from 1 to 10000)
     #   batchMax: 500
     #   # How long an event may wait for others to come with it. (an integer from 0 to 60000 ms)

@@ -1,29 +1,18 @@
-import type { IntegerOption, ListOption, ScalarOption } from './option.ts'
+import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
+import { parseQuantity, quantityExamples } from './quantity.ts'
 
-/** Either the value, or what would have been allowed, to stand after "must be". */
-export type ParsedOption = { ok: true; value: OptionScalar } | { ok: false; allowed: string }
+/** Either the value, or what is allowed (to follow "must be") and why this value is not, where that is not obvious. */
+export type ParsedOption = { ok: true; value: OptionScalar } | { ok: false; allowed: string; cause: string | null }
 export type OptionScalar = boolean | number | string | readonly string[] | null
-
-const BYTE_UNITS: Record<string, number> = {
-  b: 1,
-  kb: 1e3,
-  mb: 1e6,
-  gb: 1e9,
-  tb: 1e12,
-  kib: 1024,
-  mib: 1024 ** 2,
-  gib: 1024 ** 3,
-  tib: 1024 ** 4,
-}
-const TIME_UNITS_MS: Record<string, number> = { ms: 1, s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 }
 
 /**
  * Reads one value as YAML, the environment or `--set` gives it: text stands for any type, so `"8091"` is a port.
- * Numbers of bytes, a second too, and times may carry a unit: `1MiB`, `64kB`, `10s`, `500ms`, `2h`.
+ * Numbers may carry a unit (`10Mi`, `100k`, `1m30s`). Booleans and choices are read in any letter case.
  */
 export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
   const value = readScalar(spec, raw)
-  return value === undefined ? { ok: false, allowed: describeAllowed(spec) } : { ok: true, value }
+  if (value !== undefined) return { ok: true, value }
+  return { ok: false, allowed: describeAllowed(spec), cause: describeCause(spec, raw) }
 }
 
 function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined {
@@ -33,11 +22,11 @@ function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined 
     case 'integer':
       return readInteger(spec, raw)
     case 'choice':
-      return spec.choices.find((choice) => isText(raw) && String(choice) === String(raw))
+      return readChoice(spec, raw)
     case 'list':
       return readList(spec, raw)
     case 'string': {
-      const text = readText(raw)
+      const text = findChoice(spec.keywords ?? [], raw) ?? readText(raw)
       if (text === undefined || spec.pattern === undefined) return text
       return new RegExp(spec.pattern, 'u').test(text) ? text : undefined
     }
@@ -57,46 +46,65 @@ function readText(raw: unknown): string | undefined {
   return text !== '' && !/\p{Cc}/u.test(text) ? text : undefined
 }
 
-function readBoolean(raw: unknown): boolean | undefined {
+/** Reads true, yes, on and 1, or false, no, off and 0, in any letter case. */
+export function readBoolean(raw: unknown): boolean | undefined {
   if (typeof raw === 'boolean') return raw
-  return raw === 'true' ? true : raw === 'false' ? false : undefined
+  if (findChoice(['true', 'yes', 'on', '1'], raw) !== undefined) return true
+  return findChoice(['false', 'no', 'off', '0'], raw) === undefined ? undefined : false
+}
+
+/** The choice that `raw` names in any letter case, in the spelling of the list. */
+export function findChoice<Choice extends string | number>(
+  choices: readonly Choice[],
+  raw: unknown,
+): Choice | undefined {
+  if (!isText(raw)) return undefined
+  const wanted = String(raw).trim().toLowerCase()
+  return choices.find((choice) => String(choice).toLowerCase() === wanted)
+}
+
+/** A choice between `off` and one other value is a switch, so it also takes booleans. */
+function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | undefined {
+  const enabled = choices.length === 2 && choices.includes('off') ? readBoolean(raw) : undefined
+  if (enabled === undefined) return findChoice(choices, raw)
+  return choices.find((choice) => (choice !== 'off') === enabled)
 }
 
 function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
-  const value = typeof raw === 'number' ? raw : typeof raw === 'string' ? readNumberText(spec, raw.trim()) : undefined
-  if (value === undefined || !Number.isSafeInteger(value)) return undefined
+  const value = typeof raw === 'string' ? parseQuantity(raw, spec.unit) : raw
+  if (typeof value !== 'number' || !Number.isSafeInteger(value)) return undefined
   return value >= spec.min && value <= spec.max ? value : undefined
-}
-
-function readNumberText(spec: IntegerOption, text: string): number | undefined {
-  const match = /^(-?\d+(?:_\d{3})*(?:\.\d+)?)\s*([a-z]*)$/i.exec(text)
-  if (!match) return undefined
-  const number = Number(match[1]!.replaceAll('_', ''))
-  const unit = match[2]!.toLowerCase()
-  if (unit === '') return number
-  // Rounding takes back what binary fractions lose: 1.1 kB is 1100 bytes, not 1100.0000000000002.
-  if (isOfBytes(spec) && BYTE_UNITS[unit]) return rounded(number * BYTE_UNITS[unit])
-  if (spec.unit === 'seconds' && TIME_UNITS_MS[unit]) return rounded((number * TIME_UNITS_MS[unit]) / 1000)
-  if (spec.unit === 'ms' && TIME_UNITS_MS[unit]) return rounded(number * TIME_UNITS_MS[unit])
-  return undefined
 }
 
 function isOfBytes({ unit }: IntegerOption): boolean {
   return unit === 'bytes' || unit === 'bytes per second'
 }
 
-function rounded(value: number): number {
-  const nearest = Math.round(value)
-  return Math.abs(value - nearest) < 1e-6 ? nearest : value
-}
-
-function readList(spec: ListOption, raw: unknown): readonly string[] | undefined {
+function readList({ choices }: ListOption, raw: unknown): readonly string[] | undefined {
   const parts = typeof raw === 'string' ? splitList(raw) : raw
   if (!Array.isArray(parts)) return undefined
-  const values = parts.map(readText)
-  if (values.includes(undefined)) return undefined
-  const texts = values as string[]
-  return spec.choices && texts.some((text) => !spec.choices!.includes(text)) ? undefined : texts
+  const values = parts.map((part) => (choices ? findChoice(choices, part) : readText(part)))
+  return values.includes(undefined) ? undefined : (values as string[])
+}
+
+/** Separates a wrong unit from a value out of range. Only numbers are repeated, so the result is safe for secrets. */
+function describeCause(spec: ScalarOption, raw: unknown): string | null {
+  if (spec.type !== 'integer') {
+    const items: unknown[] = Array.isArray(raw) ? raw : [raw]
+    if (items.some((item) => typeof item === 'string' && /\p{Cc}/u.test(item))) {
+      return 'it holds a line break or another control character'
+    }
+    const takesText = spec.type !== 'boolean' && spec.type !== 'choice'
+    const isMisread =
+      items.some((item) => typeof item === 'boolean') || (spec.type === 'list' && typeof raw === 'number')
+    return takesText && isMisread ? 'put it in quotes if it is text' : null
+  }
+  if (typeof raw !== 'string') return null
+  const value = parseQuantity(raw, spec.unit)
+  if (value === undefined) return `unknown number format or unit; write ${quantityExamples(spec.unit)}`
+  if (String(value) === raw.trim()) return null
+  const amount = spec.unit === undefined || spec.unit === 'count' ? `${value}` : `${value} ${spec.unit}`
+  return Number.isInteger(value) ? `it is ${amount}` : `it is ${amount}, not a whole number`
 }
 
 function splitList(text: string): string[] {

@@ -34,7 +34,7 @@ export interface BooleanOption extends Scalar {
   readonly default: boolean
 }
 
-/** `bytes`, `bytes per second`, `seconds` and `ms` also accept text with a unit, such as `1MiB` and `10s`. */
+/** An option with a unit also accepts text with a suffix, such as `10Mi`, `100k` and `1m30s`: see `quantity.ts`. */
 export type OptionUnit = 'bytes' | 'seconds' | 'ms' | 'percent' | 'count' | 'per second' | 'bytes per second'
 
 export interface IntegerOption extends Scalar {
@@ -51,6 +51,10 @@ export interface StringOption extends Scalar {
   /** A regular expression that the whole value must match; `allowed` says it in words. */
   readonly pattern?: string
   readonly allowed?: string
+  /** True for a file system path: a leading `~` is the home directory. */
+  readonly path?: true
+  /** Values with a built-in meaning, which are recognized in any letter case. */
+  readonly keywords?: readonly string[]
 }
 
 /** A string that is never printed. */
@@ -72,6 +76,8 @@ export interface ListOption extends Scalar {
   readonly choices?: readonly string[]
   /** True: the texts are never printed. */
   readonly secret?: true
+  /** True if the items are file system paths: a leading `~` is the home directory. */
+  readonly path?: true
 }
 
 export type ScalarOption = Exclude<OptionSpec, GroupOption | MapOption>

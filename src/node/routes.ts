@@ -37,7 +37,15 @@ export function nodeRoutes(parts: RouteParts): ApiRoute[] {
       ...{ settings, events, clock, packetBytesMax, roles: config.node.roles },
       cluster: { control: cluster.control, members: () => cluster.roster.list().members },
     }),
-    ...tenantRoutes({ ranges, settings, quotas, retain: services.parts.retain, cluster, log }),
+    ...tenantRoutes({
+      ranges,
+      settings,
+      quotas,
+      retain: services.parts.retain,
+      cluster,
+      limits: config.mqtt.limits,
+      log,
+    }),
     ...sessionRoutes({
       ...{ cluster, mqtt, services, settings, events, clock, roles: config.node.roles },
       heard: () => ranges.tidings.ranges(),

@@ -1,5 +1,5 @@
 import type { OptionValues } from '../base/option.ts'
-import { describeAllowed, parseOption } from '../base/option-value.ts'
+import { parseOption } from '../base/option-value.ts'
 import { QUOTA_SETTINGS } from './quota/resources.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import { PROTOCOL_SETTINGS } from './settings-protocol.ts'
@@ -46,7 +46,10 @@ export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
     const option = SETTINGS[name as keyof TenantSettings]
     const parsed = parseOption(option, raw)
     if (parsed.ok) settings[name] = parsed.value
-    else errors.push(`Setting "${name}" must be ${describeAllowed(option)}, not ${JSON.stringify(raw)}`)
+    else {
+      const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
+      errors.push(`Setting "${name}" must be ${parsed.allowed}, not ${JSON.stringify(raw)}${cause}`)
+    }
   }
   return { settings: settings as Partial<TenantSettings>, errors }
 }

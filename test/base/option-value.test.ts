@@ -6,6 +6,8 @@ const bytes = { type: 'integer', default: 1, min: 0, max: 2 ** 40, unit: 'bytes'
 const seconds = { type: 'integer', default: 1, min: 1, max: 86_400, unit: 'seconds', sentence: '' } as const
 const ms = { type: 'integer', default: 1, min: 1, max: 10_000, unit: 'ms', sentence: '' } as const
 const count = { type: 'integer', default: 1, min: -5, max: 1_000_000, sentence: '' } as const
+const amount = { ...count, max: 1e9, unit: 'count' } as const
+const rate = { ...bytes, unit: 'bytes per second' } as const
 const boolean = { type: 'boolean', default: false, sentence: '' } as const
 const choice = { type: 'choice', default: 'a', choices: ['a', 'off'], sentence: '' } as const
 const level = { type: 'choice', default: 2, choices: [0, 1, 2], sentence: '' } as const
@@ -32,6 +34,28 @@ const good: [ScalarOption, unknown, unknown][] = [
   [seconds, '3000ms', 3],
   [ms, '5', 5],
   [ms, '1.5s', 1500],
+  [bytes, '10M', 10_000_000],
+  [bytes, '10Mi', 10_485_760],
+  [bytes, '100k', 100_000],
+  [rate, '2MB/s', 2_000_000],
+  [amount, '100k', 100_000],
+  [amount, '1.5M', 1_500_000],
+  [amount, '64Ki', 65_536],
+  [seconds, '10M', 600],
+  [seconds, '1m30s', 90],
+  [seconds, '1h 30min', 5400],
+  [ms, '1s500ms', 1500],
+  [boolean, 'Yes', true],
+  [boolean, 'ON', true],
+  [boolean, '1', true],
+  [boolean, 'no', false],
+  [boolean, 'Off', false],
+  [boolean, 0, false],
+  [choice, 'A', 'a'],
+  [choice, false, 'off'],
+  [choice, 'yes', 'a'],
+  [roles, 'MQTT, Dist', ['mqtt', 'dist']],
+  [text, 'No', 'No'],
   [count, '1_000', 1000],
   [count, -5, -5],
   [boolean, true, true],
@@ -71,10 +95,18 @@ const bad: [ScalarOption, unknown, string][] = [
   [count, '', 'an integer'],
   [count, true, 'an integer'],
   [count, [1], 'an integer'],
-  [boolean, 'yes', 'true or false'],
-  [boolean, 1, 'true or false'],
+  [boolean, 'maybe', 'true or false'],
+  [boolean, 2, 'true or false'],
+  [count, '1k', 'an integer'],
+  [seconds, '1m30', 'an integer'],
+  [seconds, '30s1m', 'an integer'],
+  [seconds, '1k', 'an integer'],
+  [seconds, '-1m30s', 'an integer'],
+  [bytes, '1constructor', 'bytes'],
+  [bytes, '10Mbit', 'bytes'],
+  [bytes, '1,5M', 'bytes'],
+  [level, true, 'one of 0, 1, 2'],
   [choice, 'b', 'one of a, off'],
-  [choice, false, 'one of a, off'],
   [level, 3, 'one of 0, 1, 2'],
   [text, '', 'a text on one line, not empty'],
   [text, 'a\nb', 'a text on one line'],
@@ -90,6 +122,16 @@ test.each(bad)('%j refuses %j', (spec, raw, allowed) => {
   const parsed = parseOption(spec, raw)
   expect(parsed.ok ? parsed.value : parsed.allowed).toContain(allowed)
   expect(describeAllowed(spec)).toContain(allowed)
+})
+
+test.each([
+  [bytes, '10Mx', 'unknown number format or unit; write 4096, 64k, 10M, 10MB, 10Mi or 10MiB'],
+  [bytes, '2T', 'it is 2000000000000 bytes'],
+  [seconds, '1500ms', 'it is 1.5 seconds, not a whole number'],
+  [secret, 'hush\n', 'it holds a line break or another control character'],
+  [text, true, 'put it in quotes if it is text'],
+])('%j names the cause for %j', (spec, raw, cause) => {
+  expect(parseOption(spec, raw)).toMatchObject({ ok: false, cause })
 })
 
 test('bytes are written with the largest unit that divides them', () => {

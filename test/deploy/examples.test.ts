@@ -31,10 +31,11 @@ const files: [string, () => string, Environment][] = [
 ]
 
 describe.each(files)('the configuration of %s', (_name, fileOf, environment) => {
-  const check = async (env: Environment) => runCli(['config', 'check', '-c', fileOf()], { env })
+  const check = async (env: Environment) => runCli(['config', 'check', '-c', fileOf(), '--no-files'], { env })
 
   test('is valid with the secrets that it asks for, and not without', async () => {
-    expect(await check(environment)).toMatchObject({ code: 0, stderr: '' })
+    const secrets = { FLOCKMQ_CLUSTER_SECRET: 'c'.repeat(32), FLOCKMQ_API_TOKEN: 't'.repeat(32) }
+    expect(await check({ ...environment, ...secrets })).toMatchObject({ code: 0, stderr: '' })
     const { FLOCKMQ_CLUSTER_SECRET: _, ...without } = environment
     const refused = await check(without)
     expect(refused.code).toBe(2)

@@ -475,14 +475,14 @@ test('the JSON Schema knows every key, its limits and its sentence', () => {
   // biome-ignore lint/suspicious/noExplicitAny: a JSON document.
   const schema = jsonSchema() as any
   expect(schema.additionalProperties).toBe(false)
-  expect(schema.properties.api.properties.port).toMatchObject({
-    default: 8091,
-    type: ['integer', 'null'],
-    maximum: 65_535,
-  })
+  expect(schema.properties.api.properties.port.default).toBe(8091)
+  expect(schema.properties.api.properties.port.anyOf[0]).toMatchObject({ type: ['integer', 'null'], maximum: 65_535 })
   expect(schema.properties.api.properties.token).toMatchObject({ writeOnly: true })
-  expect(schema.properties.cluster.properties.secret).toMatchObject({ writeOnly: true, type: ['array', 'null'] })
-  expect(schema.properties.log.properties.level.enum).toContain('warn')
+  expect(schema.properties.cluster.properties.secret).toMatchObject({
+    writeOnly: true,
+    type: ['array', 'string', 'null'],
+  })
+  expect(schema.properties.log.properties.level.anyOf[0].enum).toContain('warn')
   const size = schema.properties.mqtt.properties.limits.properties.packetBytesMax
   expect(new RegExp(size.anyOf[1].pattern).test('64KiB')).toBe(true)
   const listener = schema.properties.mqtt.properties.listeners.additionalProperties

@@ -64,7 +64,7 @@ acl:
     ['users:\n  - name: ""', 2, 'no user name'],
     ['users:\n  - name: a\n    superuser: yes please', 3, 'expected true or false'],
     ['users:\n  - name: true', 2, 'quote what YAML takes for something else'],
-    ['users: []\nanonymous: yes', 2, 'expected deny or allow'],
+    ['users: []\nanonymous: maybe', 2, 'expected deny or allow'],
     ['users: [\n\n', 3, ''],
     ['users: []\nusers: []', 2, 'unique'],
     ['users: []\nacl: []', 2, 'expected a mapping with default, rules'],
@@ -80,6 +80,28 @@ acl:
     const message = problemOf(text)
     expect(message).toContain(problem)
     expect(message).toMatch(new RegExp(`^Cannot read "u.yml", line ${line}: `))
+  })
+
+  test('yes, no and any letter case', () => {
+    const acl = 'acl: { default: Allow, rules: [{ deny: PUBLISH, topics: a }] }'
+    const file = parseUsersFile(`users: [{ name: no, superuser: Yes }]\nanonymous: off\n${acl}`, 'u.yml')
+    expect(file.users.get(userKey('default', 'no'))).toMatchObject({ superuser: true })
+    expect(file).toMatchObject({ anonymous: false, acl: { byDefault: 'allow', rules: [{ action: 'publish' }] } })
+  })
+
+  test.each([
+    ['acl:\n  rules:\n    - { deny: both, user: “*”, topics: a }', 'line 3: typographic quotes'],
+    ['acl:\n  rules:\n    - deny: both\n      topics: a\u00A0', 'line 4: invisible character U+00A0'],
+    ['acl:\n\tdefault: allow', 'line 2: tabs are not allowed'],
+    ['# rules\nuser carol\ntopic read a/#', 'line 2: this is a mosquitto ACL file'],
+  ])('%j is refused with its cause', (text, problem) => {
+    expect(problemOf(text, parseAclFile)).toContain(problem)
+  })
+
+  test.each(['password:hunter2', 'password: *hunter2', 'password: !hunter2 x'])('%s is not repeated', (field) => {
+    const message = problemOf(`users:\n  - { name: a, ${field} }`)
+    expect(message).toContain('line 2: ')
+    expect(message).not.toContain('hunter2')
   })
 
   test('a password in the clear is refused and not repeated', () => {
@@ -116,6 +138,8 @@ describe('lines of mosquitto_passwd', () => {
     [`a:${HASH}\n:x`, 2, 'expected "user:hash"'],
     [`a:${HASH}\n# b\nb:clear`, 3, 'the password of user "b" is no hash'],
     [`a:${HASH}\na:${HASH}`, 2, 'is there twice'],
+    ['alice:secret', 1, 'the password of user "alice" is no hash'],
+    [`a:${HASH}\nj\uFFFDrg:${HASH}`, 2, 'not valid UTF-8'],
     [`a:${HASH}\n a b/c:${HASH}`, 2, 'no tenant name'],
   ])('%#: line %d, %s', (text, line, problem) => {
     expect(problemOf(text)).toContain(`line ${line}: `)

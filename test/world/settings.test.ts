@@ -21,7 +21,13 @@ test('what is set at one node is in force at all others within a second', async 
   const nodes = () => it.machines.map(({ node }) => node!)
   await world.runUntil(() => nodes().every(({ ready, ranges }) => ready && ranges.meta.state.cluster !== null))
   const deskOf = ({ ranges, settings }: Node) =>
-    new SettingsDesk({ ...{ meta: ranges.metaRanges, state: () => ranges.meta.state, settings }, log: silentLogger })
+    new SettingsDesk({
+      meta: ranges.metaRanges,
+      state: () => ranges.meta.state,
+      settings,
+      limits: { packetBytesMax: 2 ** 20 },
+      log: silentLogger,
+    })
   const [first, second, third] = nodes()
   const inForce = () =>
     nodes().map(({ settings }) => [settings.of(acme), settings.of(other)].map((each) => each.maximumQos))

@@ -4,8 +4,10 @@ import { check } from './check.ts'
 import { addClients } from './clients.ts'
 import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './command-parts.ts'
 import { completionScript, SHELLS } from './completion.ts'
+import { configCheck } from './config-check.ts'
 import { status, stop } from './control.ts'
 import { startDaemon } from './daemon.ts'
+import { normalizeFlagValues } from './flag-values.ts'
 import { members, showMember } from './members.ts'
 import { addMessages } from './messages.ts'
 import { addOperating } from './operating.ts'
@@ -50,6 +52,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addPasswd(program, finish)
   addConfig(program, finish)
   addCompletion(program)
+  normalizeFlagValues(program)
   return program
 }
 
@@ -163,12 +166,10 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
       process.stdout.write(printConfig(loadFlags(flags), flags.json ? 'json' : 'yaml'))
     })
   withConfig(config.command('check'))
-    .description('Check the configuration and tell every mistake. Starts nothing.')
-    .addHelpText('after', examples('flockmq config check -c my.yml'))
-    .action((flags: ConfigFlags) => {
-      loadFlags(flags)
-      process.stdout.write('The configuration is valid.\n')
-    })
+    .description('Check the configuration and the files that it names, and report every problem. Starts nothing.')
+    .option('--no-files', 'skip certificates, users, plugins and the data directory, which may be on another machine')
+    .addHelpText('after', examples('flockmq config check -c my.yml', 'flockmq config check -c my.yml --no-files'))
+    .action(async (flags) => finish(await configCheck(flags)))
   config
     .command('schema')
     .description('Print the JSON Schema of the configuration file.')

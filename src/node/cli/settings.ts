@@ -1,6 +1,14 @@
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
-import { API_URL_VARIABLE, CONFIG_FILE_VARIABLE, type LoadedConfig, loadConfig } from '../config/index.ts'
+import {
+  API_URL_VARIABLE,
+  CONFIG_FILE_VARIABLE,
+  type ConfigRequest,
+  inspectConfig,
+  type LoadedConfig,
+  loadConfig,
+} from '../config/index.ts'
+import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 /** The options by which every command learns the configuration. */
@@ -12,24 +20,55 @@ export interface ConfigFlags {
   seed?: string[]
 }
 
-/** What the environment says of a node that runs elsewhere. The token has the name under which a node takes it. */
-export function apiOfEnvironment(): { url: string | null; token: string | null } {
-  return { url: process.env[API_URL_VARIABLE] || null, token: process.env.FLOCKMQ_API_TOKEN || null }
+/** The address of a node that runs elsewhere, from the environment. */
+export function apiUrlOfEnvironment(): string | null {
+  return process.env[API_URL_VARIABLE] || null
 }
 
-/** The configuration of the command line, the environment and the file. This file is the only reader of `process.env`. */
-export function loadFlags(flags: ConfigFlags): LoadedConfig {
-  const request = {
-    file: flags.config ?? process.env[CONFIG_FILE_VARIABLE] ?? null,
+/** The token for that node. The variables have the names under which a node reads its own token. */
+export function apiTokenOfEnvironment(): string | null {
+  const { FLOCKMQ_API_TOKEN: token, FLOCKMQ_API_TOKEN_FILE: file } = process.env
+  if (token && file) throw new CommandError(EXIT.usage, 'Set only one of FLOCKMQ_API_TOKEN and FLOCKMQ_API_TOKEN_FILE')
+  if (!file) return token || null
+  return resolving('FLOCKMQ_API_TOKEN_FILE', () => readSecretFile(expandHome(file, process.env)))
+}
+
+/**
+ * The configuration of the command line, the environment and the file.
+ * @param only see {@link ConfigRequest.only}
+ */
+export function loadFlags(flags: ConfigFlags, only?: readonly string[]): LoadedConfig {
+  try {
+    return loadConfig({ ...requestOf(flags), only })
+  } catch (error) {
+    if (!(error instanceof BrokerError)) throw error
+    throw new CommandError(EXIT.usage, error.message, { cause: error })
+  }
+}
+
+/** Like {@link loadFlags}, but returns the problems instead of throwing. */
+export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfig> {
+  return inspectConfig(requestOf(flags))
+}
+
+function requestOf(flags: ConfigFlags): ConfigRequest {
+  const named = process.env[CONFIG_FILE_VARIABLE]
+  return {
+    file:
+      flags.config ??
+      (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env))),
     settings: settingsOf(flags),
     environment: process.env,
     machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
   }
+}
+
+function resolving(variable: string, resolve: () => string): string {
   try {
-    return loadConfig(request)
+    return resolve()
   } catch (error) {
-    if (!(error instanceof BrokerError)) throw error
-    throw new CommandError(EXIT.usage, error.message, { cause: error })
+    if (!(error instanceof UnresolvedReference)) throw error
+    throw new CommandError(EXIT.usage, `${variable}: ${error.message}`)
   }
 }
 

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import type { Logger } from '../../base/logging.ts'
-import type { Config } from '../config/index.ts'
+import type { Config, LoadedConfig } from '../config/index.ts'
 import type { RunningNode } from '../contract.ts'
 import { LOG_FILE, openDataFolder } from '../folder/data-folder.ts'
 import type { FolderLock } from '../folder/folder-lock.ts'
@@ -16,16 +16,20 @@ const READY_POLL_MS = 100
 /** Runs a node in this process until a signal stops it. Resolves with the exit code. */
 export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
-  const { config } = loadFlags(flags)
-  const folder = openDataFolder(config.node.data)
+  const loaded = loadFlags(flags)
+  const folder = openDataFolder(loaded.config.node.data)
   try {
-    return await runNode(config, folder, startedMs)
+    return await runNode(loaded, folder, startedMs)
   } finally {
     folder.lock.release()
   }
 }
 
-async function runNode(config: Config, folder: ReturnType<typeof openDataFolder>, startedMs: number): Promise<number> {
+async function runNode(
+  { config, warnings }: LoadedConfig,
+  folder: ReturnType<typeof openDataFolder>,
+  startedMs: number,
+): Promise<number> {
   const { createLogger } = await import('../logging.ts')
   const log = createLogger(config.log)
   // What it prints is a log, too: see createLogger.
@@ -35,6 +39,7 @@ async function runNode(config: Config, folder: ReturnType<typeof openDataFolder>
   watchCrashes(log, folder.lock)
   const stopAsked = watchSignals(log, folder.lock)
   warnOfSurroundings(config, log)
+  for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../index.ts')
   const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
   const starting = startNode(config, context)

@@ -1,11 +1,11 @@
-import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { API_ROLES } from '../../api/routes.ts'
+import { describeFileError, readTextFileSync } from '../../plugin/text-file.ts'
 import type { Config } from '../config/index.ts'
 import { findHolder, type Holder } from '../folder/folder-lock.ts'
 import { apiTokens } from '../options.ts'
 import { CommandError, EXIT } from './exit.ts'
-import { apiOfEnvironment, type ConfigFlags, loadFlags } from './settings.ts'
+import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags } from './settings.ts'
 
 /** The options by which a command finds the node that it asks. */
 export interface NodeFlags extends ConfigFlags {
@@ -26,14 +26,16 @@ export interface Target {
   cert: string | null
 }
 
+const TOKEN_FILE_BYTES_MAX = 64 * 1024
+
 /** The one at an address, or on the data folder. What a configuration holds of tokens goes to the latter alone. */
 export function targetOf(flags: NodeFlags): Target {
   const given = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
   const url = apiUrlOf(flags)
   if (url !== null) {
-    return { api: checkedUrl(url), pid: null, token: given ?? apiOfEnvironment().token, cert: flags.ca ?? null }
+    return { api: checkedUrl(url), pid: null, token: given ?? apiTokenOfEnvironment(), cert: flags.ca ?? null }
   }
-  const { config } = loadFlags(flags)
+  const { config } = loadFlags(flags, ['node.data', 'api.tls.cert', ...(given === null ? ['api.token'] : [])])
   const { pid, api } = requireHolder(config.node.data)
   return { api, pid, token: given ?? tokenOf(config), cert: config.api.tls.cert }
 }
@@ -41,7 +43,7 @@ export function targetOf(flags: NodeFlags): Target {
 /** Null: the node on the data folder is meant. One that the command line names comes before that of the environment. */
 export function apiUrlOf({ api, data, config }: NodeFlags): string | null {
   if (typeof api === 'string') return api
-  return data === undefined && config === undefined ? apiOfEnvironment().url : null
+  return data === undefined && config === undefined ? apiUrlOfEnvironment() : null
 }
 
 /** The process that runs on the data folder. */
@@ -73,8 +75,8 @@ function checkedUrl(text: string): string {
 /** The path is not repeated: it may be the token itself, given by mistake. */
 function readToken(path: string): string {
   try {
-    return readFileSync(path, 'utf8').trim()
+    return readTextFileSync(path, TOKEN_FILE_BYTES_MAX).trim()
   } catch (error) {
-    throw new CommandError(EXIT.usage, `Cannot read the file of --token-file: ${(error as NodeJS.ErrnoException).code}`)
+    throw new CommandError(EXIT.usage, `Cannot read the file of --token-file: ${describeFileError(error)}`)
   }
 }

@@ -3,6 +3,7 @@ import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import type { SettingInfo, SettingList } from '../tenants/settings-desk.ts'
 import { askNode } from './ask.ts'
 import { examples, integerFrom, withNode } from './command-parts.ts'
+import { printWarnings } from './config-check.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ShowFlags, show } from './show.ts'
 import { formatTable } from './table.ts'
@@ -55,6 +56,7 @@ async function settings(
   flags: ShowFlags & { changed?: boolean; explain?: boolean },
 ): Promise<number> {
   const list = await askNode<SettingList>(flags, { to: 'list settings', path: pathOf(tenant) })
+  printWarnings(list.warnings ?? [])
   const shown = flags.changed ? list.settings.filter((setting) => setting.value !== setting.default) : list.settings
   return show(flags, { ...list, settings: shown }, flags.explain ? explainSettings : formatSettings)
 }
@@ -72,6 +74,7 @@ async function change(
   const body = { settings: read(changes), ...(flags.ifVersion === undefined ? {} : { version: flags.ifVersion }) }
   const request = { to: 'change settings', method: 'PUT', path: pathOf(tenant), body } as const
   const list = await askNode<SettingList>(flags, request)
+  printWarnings(list.warnings ?? [])
   return show(
     flags,
     { ...list, settings: list.settings.filter(({ name }) => Object.hasOwn(body.settings, name)) },

@@ -1,10 +1,11 @@
 import type { MapOption, OptionSpec, OptionTable, ScalarOption } from '../../base/option.ts'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
+import { INPUT_ROOT } from './input-schema.ts'
 import { isScalar, join, type Path } from './keys.ts'
 import { scalar } from './print.ts'
-import { SCHEMA } from './schema.ts'
 
-const COMMON = `# Numbers may carry units: 64KiB, 1MiB, 500ms, 10s, 2h.
+const COMMON = `# Numbers may carry units: 100k, 10M (powers of 1000), 64Ki, 10MiB (powers of 1024), 500ms, 1m30s, 2h.
+# Values may refer to the environment: \${NAME} or \${NAME:-default}. Write $\${ for a literal \${.
 # The environment (FLOCKMQ_API_PORT=8091) comes before this file, and --set api.port=8091 before both.
 `
 
@@ -38,7 +39,7 @@ ${COMMON}`,
 /** A commented example file: made from the schema, so that it cannot fall behind. */
 export function exampleFile(name: keyof typeof EXAMPLES = 'standalone'): string {
   const { header, given } = EXAMPLES[name]
-  return `${header}${exampleTable({ table: SCHEMA, path: [], defaults: {}, given }, '').join('\n')}\n`
+  return `${header}${exampleTable({ table: INPUT_ROOT.options, path: [], defaults: {}, given }, '').join('\n')}\n`
 }
 
 interface Place {

@@ -1,10 +1,13 @@
-import { readFileSync } from 'node:fs'
-import { LineCounter, parseDocument, visit } from 'yaml'
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import type { Path } from './keys.ts'
+import { readConfigFile } from './config-file.ts'
+import { INPUT_ROOT } from './input-schema.ts'
 import { Layers, type Source } from './layers.ts'
+import type { Environment } from './references.ts'
 import { checkRules } from './rules.ts'
-import { type Config, type ListenerConfig, ROOT } from './schema.ts'
+import type { Config, ListenerConfig } from './schema.ts'
+import { findWarnings } from './warnings.ts'
 
 export { exampleFile } from './example.ts'
 export { jsonSchema } from './json-schema.ts'
@@ -18,8 +21,13 @@ export interface ConfigRequest {
   file: string | null
   /** `a.b=c`, later ones win. */
   settings: readonly string[]
-  environment: Readonly<Record<string, string | undefined>>
+  environment: Environment
   machine: Machine
+  /**
+   * For commands that only talk to a running node: the keys that they read, as prefixes. Variables and secret files of other
+   * keys need not be available to the operator, and the rules for starting a node are not checked.
+   */
+  only?: readonly string[] | undefined
 }
 
 /** What defaults depend on. */
@@ -34,6 +42,10 @@ export interface LoadedConfig {
   config: Config
   /** Source of every value, by its dotted key. */
   origins: Map<string, Source>
+  /** Keys whose value came from a file and is never printed. */
+  hidden: ReadonlySet<string>
+  /** One line for each setting that is valid but probably not what the operator meant. */
+  warnings: string[]
 }
 
 /** One for those who came back after the node's start, one for later storms. */
@@ -49,53 +61,57 @@ export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
  * Throws `CONFIG_INVALID` whose message has one line for every mistake.
  */
 export function loadConfig(request: ConfigRequest): LoadedConfig {
-  const layers = new Layers(ROOT)
-  if (request.file !== null) addFile(layers, request.file)
-  addEnvironment(layers, request.environment)
-  for (const text of request.settings) layers.addSetting(text)
-  const origins = new Map<string, Source>()
-  const config = complete(layers.build(origins) as unknown as Config, request.machine)
-  // Rules over values that are wrong already would only tell the same mistake twice.
-  const problems = layers.problems.length > 0 ? layers.problems : checkRules(config)
+  const { problems, ...loaded } = inspectConfig(request)
   if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', problems.join('\n'))
-  return { config, origins }
+  return loaded
 }
 
-function addFile(layers: Layers, file: string): void {
-  let text: string
-  try {
-    text = readFileSync(file, 'utf8')
-  } catch (error) {
-    const reason = (error as NodeJS.ErrnoException).code === 'ENOENT' ? 'there is no such file' : String(error)
-    layers.problems.push(`Cannot read the configuration file "${file}": ${reason}`)
-    return
+/** Like {@link loadConfig}, but returns the problems. Keys with an invalid value keep that of the layer below. */
+export function inspectConfig(request: ConfigRequest): LoadedConfig & { problems: string[] } {
+  const { environment, settings, only } = request
+  const layers = new Layers(INPUT_ROOT, environment)
+  const file = request.file === null ? null : readConfigFile(request.file)
+  if (Array.isArray(file)) layers.reject(file)
+  else if (file !== null) layers.addFile(file)
+  addEnvironment(layers, environment)
+  for (const text of settings) layers.addSetting(text)
+  const { values, origins, changed, hidden, unresolved } = layers.build()
+  const config = complete(values as unknown as Config, request.machine)
+  const problems = layers.problems()
+  for (const [key, problem] of unresolved) {
+    if (only === undefined || only.some((prefix) => key.startsWith(prefix))) problems.push(problem)
   }
-  const lines = new LineCounter()
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false })
-  for (const error of document.errors) {
-    layers.problems.push(`${file}:${lines.linePos(error.pos[0]).line}: not valid YAML: ${error.message}`)
-  }
-  if (document.errors.length > 0) return
-  // A secret or name of digits: as a number it would lose zeros before, or digits behind.
-  visit(document, {
-    Scalar: (_key, node) => {
-      const { value, source = '' } = node
-      if (typeof value === 'number' && /^\d+$/.test(source) && String(value) !== source) node.value = source
-    },
-  })
-  const where = (path: Path) => {
-    const node = document.getIn(path, true) as { range?: [number, number, number] } | undefined
-    return node?.range ? `${file}:${lines.linePos(node.range[0]).line}` : file
-  }
-  try {
-    layers.addFile(document.toJS(), where)
-  } catch (error) {
-    // Aliases that grow without bound are found only here.
-    layers.problems.push(`${file}: not valid YAML: ${(error as Error).message}`)
-  }
+  const moved = keepUnexpandedDirectory(config, layers.rawValue('node.data'))
+  if (only !== undefined) return { config, origins, hidden, warnings: [], problems }
+  const isIndependent = independentOf(problems)
+  const warnings = [...layers.warnings, ...moved, ...findWarnings(config, changed).filter(isIndependent)]
+  return { config, origins, hidden, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
 }
 
-function addEnvironment(layers: Layers, environment: Readonly<Record<string, string | undefined>>): void {
+/**
+ * A rule that reads a section with an invalid value would report a consequence as a cause. Returns a filter that keeps only
+ * the messages that name no such section.
+ */
+function independentOf(problems: readonly string[]): (message: string) => boolean {
+  const sections = problems.map((problem) => /^\w*/.exec(problem)![0])
+  if (sections.some((section) => !Object.hasOwn(INPUT_ROOT.options, section))) return () => false
+  return (message) => !sections.some((section) => message.includes(`${section}.`))
+}
+
+/**
+ * Earlier releases expanded nothing, so they stored `~/flock` under a directory named `~`. A node that has its data in such a
+ * directory keeps using it: starting with an empty one would lose every session. Returns the warning, if any.
+ */
+function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
+  if (typeof written !== 'string' || written === node.data) return []
+  const literal = resolve(written)
+  if (!existsSync(join(literal, 'flockmq.json')) || existsSync(join(node.data, 'flockmq.json'))) return []
+  const expanded = node.data
+  node.data = literal
+  return [`node.data: using the existing data directory "${literal}"; stop the node and move it to "${expanded}"`]
+}
+
+function addEnvironment(layers: Layers, environment: Environment): void {
   for (const [name, text] of Object.entries(environment).sort(([a], [b]) => (a < b ? -1 : 1))) {
     if (text === undefined || !name.startsWith(PREFIX)) continue
     if (name === CONFIG_FILE_VARIABLE || name === API_URL_VARIABLE || isServiceLink(name, text)) continue
@@ -123,6 +139,10 @@ const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 
 /** Fills in what the default of an option depends on. */
 function complete(config: Config, machine: Machine): Config {
   config.node.name ??= [...machine.hostName].slice(0, 64).join('')
+  for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {
+    // An IPv6 address may be written as in a URL.
+    address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
+  }
   config.rpc.host ??= config.cluster.host
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
   config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))

@@ -1,10 +1,18 @@
-import type { GroupOption, OptionSpec, OptionTable } from '../../base/option.ts'
-import { isSecret } from './keys.ts'
-import { ROOT } from './schema.ts'
+import type { GroupOption, OptionSpec, OptionTable, OptionUnit } from '../../base/option.ts'
+import { INPUT_ROOT } from './input-schema.ts'
+import { isSecret } from './secrets.ts'
+
+/** A value with a reference, whose type is known only after expansion. */
+const REFERENCE = { type: 'string', pattern: '\\$\\{.+\\}' }
+const BOOLEAN_WORDS = ['true', 'false', 'yes', 'no', 'on', 'off', '1', '0']
 
 /** The schema as JSON Schema (draft 2020-12), for editors that complete and check YAML. */
 export function jsonSchema(): object {
-  return { $schema: 'https://json-schema.org/draft/2020-12/schema', title: 'FlockMQ configuration', ...ofGroup(ROOT) }
+  return {
+    $schema: 'https://json-schema.org/draft/2020-12/schema',
+    title: 'FlockMQ configuration',
+    ...ofGroup(INPUT_ROOT),
+  }
 }
 
 function ofGroup(group: GroupOption): object {
@@ -29,33 +37,43 @@ function ofOption(spec: OptionSpec): object {
   const common = { description: spec.sentence, default: spec.type === 'secret' ? null : spec.default }
   switch (spec.type) {
     case 'boolean':
-      return { ...common, type: ['boolean', 'null'] }
+      return { ...common, anyOf: [{ type: ['boolean', 'null'] }, { enum: [0, 1] }, anyCase(BOOLEAN_WORDS), REFERENCE] }
     case 'choice':
-      return { ...common, enum: [...spec.choices, null] }
+      return { ...common, anyOf: [{ enum: [...spec.choices, null] }, anyCase(spec.choices), REFERENCE] }
     case 'integer': {
       const number = { type: ['integer', 'null'], minimum: spec.min, maximum: spec.max }
-      const units = unitPattern(spec.unit)
-      return { ...common, ...(units === null ? number : { anyOf: [number, { type: 'string', pattern: units }] }) }
+      return { ...common, anyOf: [number, { type: 'string', pattern: unitPattern(spec.unit) }, REFERENCE] }
     }
     case 'list':
       return {
         ...common,
-        type: ['array', 'null'],
-        items: spec.choices ? { enum: [...spec.choices] } : { type: 'string', minLength: 1 },
+        type: ['array', 'string', 'null'],
+        items: spec.choices
+          ? { anyOf: [{ enum: [...spec.choices] }, anyCase(spec.choices), REFERENCE] }
+          : { type: 'string', minLength: 1 },
         ...(isSecret(spec) ? { writeOnly: true } : {}),
       }
     case 'string':
       return {
         ...common,
         type: ['string', 'null'],
-        ...(spec.pattern === undefined ? { minLength: 1 } : { pattern: spec.pattern }),
+        ...(spec.pattern === undefined ? { minLength: 1 } : { pattern: `${spec.pattern}|${REFERENCE.pattern}` }),
       }
     case 'secret':
       return { ...common, type: ['string', 'null'], minLength: 1, writeOnly: true }
   }
 }
 
-function unitPattern(unit: string | undefined): string | null {
-  if (unit === 'bytes' || unit === 'bytes per second') return '^\\d+(\\.\\d+)? ?([kKmMgGtT][iI]?)?[bB]$'
-  return unit === 'seconds' || unit === 'ms' ? '^\\d+(\\.\\d+)? ?(ms|s|m|h|d)$' : null
+/** JSON Schema patterns have no flag for ignoring letter case. */
+function anyCase(words: readonly (string | number)[]): object {
+  const either = (letter: string) => `[${letter.toLowerCase()}${letter.toUpperCase()}]`
+  return { type: 'string', pattern: `^(${words.map((word) => String(word).replaceAll(/[a-z]/gi, either)).join('|')})$` }
+}
+
+function unitPattern(unit: OptionUnit | undefined): string {
+  const number = '\\d[\\d_]*(\\.\\d+)? ?'
+  if (unit === undefined) return '^\\d+$'
+  if (unit === 'percent') return `^${number}%?$`
+  if (unit === 'seconds' || unit === 'ms') return `^(\\d+|(${number}([mM][sS]|sec|min|[smhdwSMHDW]) ?)+)$`
+  return `^${number}([kKmMgGtT][iI]?)?${unit.startsWith('bytes') ? '[bB]?' : ''}${unit.endsWith('second') ? '(/s)?' : ''}$`
 }

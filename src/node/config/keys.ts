@@ -1,4 +1,5 @@
 import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../../base/option.ts'
+import { isSecretFile } from './secrets.ts'
 
 /** Where an option stands, from the root: `['mqtt', 'listeners', 'tcp', 'port']`. */
 export type Path = readonly string[]
@@ -26,11 +27,6 @@ export const ENVIRONMENT: Naming = {
 
 export function isScalar(spec: OptionSpec): spec is ScalarOption {
   return spec.type !== 'group' && spec.type !== 'map'
-}
-
-/** Whether its values are never printed. */
-export function isSecret(spec: OptionSpec): boolean {
-  return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
 }
 
 /**
@@ -94,18 +90,43 @@ export function describeUnknown(root: GroupOption, words: readonly string[]): st
     if (spec.type === 'map' && depth + 1 < words.length) place.push(words[++depth]!)
     table = spec.type === 'map' ? spec.entries : spec.options
   }
-  if (depth >= words.length) return `holds keys and no value (${join(place)} knows ${Object.keys(table).join(', ')})`
+  if (depth >= words.length) return `holds keys and no value (${join(place)} knows ${keysOf(table)})`
   const nearest = nearestKey(root, table, place, words[depth])
-  const hint = nearest === null ? '' : `; did you mean ${nearest}?`
-  return `unknown key${hint} (${place.length === 0 ? 'the top level' : join(place)} knows ${Object.keys(table).join(', ')})`
+  const hint = syntaxHint(table, words[depth]!) ?? (nearest === null ? '' : `; did you mean ${nearest}?`)
+  return `unknown key${hint} (${place.length === 0 ? 'the top level' : join(place)} knows ${keysOf(table)})`
+}
+
+/** The keys of a table, for error messages. The `File` variants of secrets are left out. */
+export function keysOf(table: OptionTable): string {
+  return Object.keys(table)
+    .filter((name) => !isSecretFile(table[name]!))
+    .join(', ')
+}
+
+/** Explains a key that starts with a known name and continues with something that is not YAML. */
+function syntaxHint(table: OptionTable, word: string): string | null {
+  const [, name = '', separator] = /^(\w+)([.:=\s])/.exec(word) ?? []
+  if (!Object.hasOwn(table, name)) return null
+  if (separator === '.') return '; in a file, write the parts of a key as nested mappings, without dots'
+  return `; write "${name}: value", with a space after the colon`
 }
 
 function nearestKey(root: GroupOption, table: OptionTable, place: Path, word: string | undefined): string | null {
   if (word === undefined) return null
+  // The right name at the wrong level is a better guess than a similar name at this level.
+  const named = (paths: Path[]) => paths.filter((path) => ENVIRONMENT.normal(path.at(-1)!) === ENVIRONMENT.normal(word))
+  const below = named(listKeys(table, place))
+  const own = below.find((path) => path.length === place.length + 1)
+  if (own !== undefined || below.length === 1) return join(own ?? below[0]!)
+  const everywhere = named(listKeys(root.options))
+  const above = everywhere.find((path) => {
+    const isSame = (part: string, index: number) => part === place[index] || part.startsWith('<')
+    return path.length === place.length && path.slice(0, -1).every(isSame)
+  })
+  if (above !== undefined) return join([...place.slice(0, -1), above.at(-1)!])
   const sibling = nearest(word, Object.keys(table))
   if (sibling !== null) return join([...place, sibling])
-  const elsewhere = listKeys(root.options).filter((path) => path.at(-1) === word)
-  return elsewhere.length === 1 ? join(elsewhere[0]!) : null
+  return everywhere.length === 1 ? join(everywhere[0]!) : null
 }
 
 function listKeys(table: OptionTable, path: Path = []): Path[] {

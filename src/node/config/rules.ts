@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { SECRETS_MAX } from '../../cluster/underlay/shell/envelope.ts'
 import { isTenantName } from '../../plugin/auth/identity.ts'
@@ -7,6 +8,7 @@ import { checkSink } from '../../plugin/sinks/filter.ts'
 import { isStateful, STATEFUL_ROLES } from '../roles.ts'
 import { isTag, TAGS_MAX } from '../tags.ts'
 import type { Config, ListenerConfig } from './schema.ts'
+import { maskUrl } from './secrets.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
 
@@ -17,6 +19,7 @@ export function checkRules(config: Config): string[] {
     return listener.enabled && config.node.roles.includes('mqtt')
   })
   for (const [name, listener] of listeners) problems.push(...checkListener(`mqtt.listeners.${name}`, listener))
+  problems.push(...checkHosts(config, listeners), ...checkUrls(config))
   problems.push(...checkAddresses(config, listeners), ...checkExposure(config, listeners))
   problems.push(...checkApi(config), ...checkCluster(config), ...checkRoles(config), ...checkTags(config))
   if (config.plugins.auth === 'file' && config.plugins.authFile.path === null) {
@@ -123,13 +126,55 @@ function checkCluster({ cluster, rpc }: Config): string[] {
   if (cluster.secret.length > 0 || parts === 3 || cluster.insecure) return problems
   for (const name of ['cluster', 'rpc'] as const) {
     const { host } = name === 'cluster' ? cluster : rpc
-    if (isLoopback(host) || (name === 'rpc' && host === cluster.host)) continue
+    if (!isExposed(host) || (name === 'rpc' && host === cluster.host)) continue
     problems.push(
       `${name}.host: "${host}" is beyond loopback: set cluster.secret or rpc.tls, ` +
         'or cluster.insecure: true to let anybody join who reaches it',
     )
   }
   return problems
+}
+
+function isHost(host: string): boolean {
+  return isIP(host) !== 0 || /^[\p{L}\p{N}_.-]+$/u.test(host)
+}
+
+/** An invalid host is reported by {@link checkHosts} only. */
+function isExposed(host: string): boolean {
+  return isHost(host) && !isLoopback(host)
+}
+
+function checkHosts({ api, cluster, rpc }: Config, listeners: [string, ListenerConfig][]): string[] {
+  const hosts = new Map([
+    ['api', api.host],
+    ['cluster', cluster.host],
+  ])
+  if (rpc.host !== cluster.host) hosts.set('rpc', rpc.host)
+  for (const [name, { type, host }] of listeners) if (type !== 'unix') hosts.set(`mqtt.listeners.${name}`, host)
+  return [...hosts]
+    .filter(([, host]) => !isHost(host))
+    .map(([key, host]) => `${key}.host: "${maskUrl(host)}" ${describeInvalidHost(key, host)}`)
+}
+
+function describeInvalidHost(key: string, text: string): string {
+  if (text.includes('://')) return `is a URL; write only the address here, and the port in ${key}.port`
+  const [, host, port] = /^\[?([^@]*?)\]?:(\d+)$/.exec(text) ?? []
+  if (port !== undefined) return `includes a port; write host: ${host || '0.0.0.0'} and port: ${port}`
+  return 'is not an IP address or a host name; 0.0.0.0 or :: listens on all addresses'
+}
+
+function checkUrls({ plugins, metrics }: Config): string[] {
+  const urls = new Map([['metrics.influx.url', metrics.influx.url]])
+  if (plugins.auth === 'jwt') urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
+  if (plugins.auth === 'http') {
+    urls.set('plugins.authHttp.url', plugins.authHttp.url).set('plugins.authHttp.checkUrl', plugins.authHttp.checkUrl)
+  }
+  for (const [name, { type, url }] of Object.entries(plugins.sinks)) {
+    if (type === 'webhook') urls.set(`plugins.sinks.${name}.url`, url)
+  }
+  return [...urls]
+    .filter(([, url]) => url !== null && !URL.canParse(url))
+    .map(([key]) => `${key}: is not a valid URL; check the host and port, and percent-encode / ? # in a password`)
 }
 
 function checkAddresses(config: Config, listeners: [string, ListenerConfig][]): string[] {
@@ -157,12 +202,12 @@ function checkAddresses(config: Config, listeners: [string, ListenerConfig][]): 
 function checkExposure(config: Config, listeners: [string, ListenerConfig][]): string[] {
   const problems: string[] = []
   const { host, token, tokens } = config.api
-  if (token === null && Object.keys(tokens).length === 0 && !isLoopback(host)) {
+  if (token === null && Object.keys(tokens).length === 0 && isExposed(host)) {
     problems.push(`api.host: "${host}" is beyond loopback: set api.token, or use 127.0.0.1`)
   }
   if (config.plugins.auth !== 'none' || config.plugins.authNone.beyondLoopback) return problems
   for (const [name, listener] of listeners) {
-    if (listener.type === 'unix' || isLoopback(listener.host)) continue
+    if (listener.type === 'unix' || !isExposed(listener.host)) continue
     problems.push(
       `mqtt.listeners.${name}.host: "${listener.host}" is beyond loopback and plugins.auth is none: ` +
         'set plugins.auth, or plugins.authNone.beyondLoopback: true to let anybody in',

@@ -37,8 +37,8 @@ export const API_OPTIONS = {
     type: 'group',
     sentence: 'HTTPS in place of HTTP; changed files are read again without a restart.',
     options: {
-      cert: { type: 'string', default: null, absent: 'HTTP', sentence: 'PEM file: certificate chain.' },
-      key: { type: 'string', default: null, absent: 'HTTP', sentence: 'PEM file: private key.' },
+      cert: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: certificate chain.' },
+      key: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: private key.' },
     },
   },
 } as const satisfies OptionTable

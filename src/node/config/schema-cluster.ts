@@ -59,9 +59,21 @@ export const RPC_OPTIONS = {
     type: 'group',
     sentence: 'Certificates by which nodes know each other, on both sides of a link; all three, or none.',
     options: {
-      cert: { type: 'string', default: null, absent: 'no TLS', sentence: 'PEM file: certificate chain of this node.' },
-      key: { type: 'string', default: null, absent: 'no TLS', sentence: 'PEM file: private key.' },
-      ca: { type: 'string', default: null, absent: 'no TLS', sentence: 'PEM file: authorities that sign nodes.' },
+      cert: {
+        type: 'string',
+        path: true,
+        default: null,
+        absent: 'no TLS',
+        sentence: 'PEM file: certificate chain of this node.',
+      },
+      key: { type: 'string', path: true, default: null, absent: 'no TLS', sentence: 'PEM file: private key.' },
+      ca: {
+        type: 'string',
+        path: true,
+        default: null,
+        absent: 'no TLS',
+        sentence: 'PEM file: authorities that sign nodes.',
+      },
     },
   },
 } as const satisfies OptionTable

@@ -20,6 +20,7 @@ export const LISTENER_OPTIONS = {
   },
   path: {
     type: 'string',
+    path: true,
     default: null,
     absent: '/mqtt for ws and wss',
     sentence: 'URL path of ws and wss; file of a unix socket.',
@@ -59,13 +60,21 @@ export const LISTENER_OPTIONS = {
     options: {
       cert: {
         type: 'string',
+        path: true,
         default: null,
         absent: 'needed for tls and wss',
         sentence: 'PEM file: certificate chain.',
       },
-      key: { type: 'string', default: null, absent: 'needed for tls and wss', sentence: 'PEM file: private key.' },
+      key: {
+        type: 'string',
+        path: true,
+        default: null,
+        absent: 'needed for tls and wss',
+        sentence: 'PEM file: private key.',
+      },
       ca: {
         type: 'string',
+        path: true,
         default: null,
         absent: "the system's authorities",
         sentence: 'PEM file: authorities that sign client certificates.',

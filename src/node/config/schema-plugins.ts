@@ -4,12 +4,14 @@ import { SINK_OPTIONS } from '../../plugin/sinks/options.ts'
 import { AUTH_HTTP_OPTIONS } from '../../plugin/webhook/options.ts'
 
 const module = <Absent extends string, Sentence extends string>(absent: Absent, sentence: Sentence) =>
-  ({ type: 'string', default: null, absent, sentence }) as const
+  ({ type: 'string', path: true, default: null, absent, sentence }) as const
 
 export const PLUGIN_OPTIONS = {
   auth: {
     type: 'string',
+    path: true,
     default: 'none',
+    keywords: ['none', 'file', 'jwt', 'http'],
     sentence: "Who may connect and do what: 'none' (anybody, everything), 'file', 'jwt', 'http', or a module.",
   },
   authNone: {
@@ -29,12 +31,14 @@ export const PLUGIN_OPTIONS = {
     options: {
       path: {
         type: 'string',
+        path: true,
         default: null,
         absent: 'nobody can log in',
         sentence: 'File of user names and password hashes, written by `flockmq passwd`.',
       },
       acl: {
         type: 'string',
+        path: true,
         default: null,
         absent: 'who is logged in may do everything in the own tenant',
         sentence: 'File of permissions by topic pattern.',
@@ -53,6 +57,7 @@ export const PLUGIN_OPTIONS = {
   },
   events: {
     type: 'list',
+    path: true,
     default: [],
     sentence: 'Modules that are told of events: connects, drops, refusals.',
   },
@@ -69,6 +74,7 @@ export const PLUGIN_OPTIONS = {
   userProperties: module('they go on as they came', 'Module that changes user properties of published messages.'),
   subBrokers: {
     type: 'list',
+    path: true,
     default: [],
     sentence: 'Modules that take messages for receivers that are no MQTT clients.',
   },

@@ -51,7 +51,7 @@ export const SCHEMA = {
         sentence:
           'What the node does: clients (mqtt), ranges of subscriptions, sessions and retained messages (dist, inbox, retain), /api/v1 (api).',
       },
-      data: { type: 'string', default: './data', sentence: 'Folder for everything that the node keeps.' },
+      data: { type: 'string', path: true, default: './data', sentence: 'Folder for everything that the node keeps.' },
       stopSecondsMax: {
         type: 'integer',
         default: 10,

@@ -1,6 +1,7 @@
 import type { ApiRoute } from '../../api/index.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Quotas, SettingsSource } from '../../plugin/index.ts'
+import type { NodeLimits } from '../../plugin/settings-warnings.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { ClusterNode } from '../cluster/cluster-node.ts'
 import { Everywhere } from '../cluster/everywhere.ts'
@@ -17,17 +18,18 @@ export interface TenantParts {
   quotas: Quotas
   retain: Retain
   cluster: Pick<ClusterNode, 'control' | 'roster'>
+  limits: NodeLimits
   log: Logger
 }
 
 /** The operator's side of tenants, on one node. */
-export function tenantRoutes({ ranges, settings, quotas, retain, cluster, log }: TenantParts): ApiRoute[] {
+export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
   const { metaRanges: meta, meta: observer } = ranges
   const { control, roster } = cluster
   answerForQuotas(control, quotas)
   const everywhere = new Everywhere(control, () => roster.list().members, null)
   return [
-    ...settingsRoutes(new SettingsDesk({ meta, state: () => observer.state, settings, log })),
+    ...settingsRoutes(new SettingsDesk({ meta, state: () => observer.state, settings, limits, log })),
     quotaRoute(new QuotaDesk({ everywhere, settings, retain })),
   ]
 }

@@ -14,6 +14,11 @@ const LIST: Schema = {
     tenant: { type: ['string', 'null'], description: 'null: what holds for all tenants' },
     version: { type: 'integer', description: 'of what is set here, for "version" of a change; 0 = nothing is' },
     settings: { type: 'array', items: { type: 'object' } },
+    warnings: {
+      type: 'array',
+      items: { type: 'string' },
+      description: 'settings that have no effect, with the reason',
+    },
   },
 }
 const CHANGE: Schema = {
@@ -24,7 +29,7 @@ const CHANGE: Schema = {
     settings: {
       type: 'object',
       minProperties: 1,
-      description: 'values by name, bytes and times with units too; null takes one back',
+      description: 'values by name, also as text such as "yes", "10Mi", "100k" or "1m30s"; null takes one back',
       additionalProperties: { type: ['string', 'number', 'boolean', 'null'] },
     },
     version: { type: 'integer', minimum: 0, description: 'change nothing unless this is still the version' },

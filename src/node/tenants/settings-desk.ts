@@ -11,6 +11,7 @@ import {
   type SettingsSource,
   type TenantSettings,
 } from '../../plugin/index.ts'
+import { ineffectiveSettings, type NodeLimits } from '../../plugin/settings-warnings.ts'
 import type { MetaRanges } from '../ranges/founding.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
 
@@ -19,6 +20,8 @@ export interface SettingsDeskOptions {
   /** As this node knows it. */
   state(): MetaState
   settings: Pick<SettingsSource, 'layers'>
+  /** The limits of this node. Other nodes may be configured differently. */
+  limits: NodeLimits
   log: Logger
 }
 
@@ -37,6 +40,8 @@ export interface SettingList {
   /** Of what operators have set here; 0 = nothing. For {@link SettingsChange.version}. */
   version: number
   settings: SettingInfo[]
+  /** Settings that have no effect, with the reason. Absent in responses of older nodes. */
+  warnings?: string[]
 }
 
 export interface SettingsChange {
@@ -66,7 +71,8 @@ export class SettingsDesk {
 
   /** @param tenant null: what holds for all */
   list(tenant: TenantId | null): SettingList {
-    return listOf(tenant, this.#options.settings.layers(tenant), versionOf(this.#known(tenant)))
+    const { settings, limits } = this.#options
+    return listOf(tenant, settings.layers(tenant), versionOf(this.#known(tenant)), limits)
   }
 
   /** All of the changes or none; answers with what is in force then. */
@@ -84,7 +90,10 @@ export class SettingsDesk {
       else {
         this.#options.log.info({ tenant, settings, by }, 'Settings of a tenant were changed')
         const own = tenant === null ? { 'set-for-all': after } : { set: after }
-        return listOf(tenant, { ...this.#options.settings.layers(tenant), ...own }, written.version)
+        const layers = { ...this.#options.settings.layers(tenant), ...own }
+        const list = listOf(tenant, layers, written.version, this.#options.limits)
+        for (const warning of list.warnings) this.#options.log.warn({ tenant }, `Tenant settings: ${warning}`)
+        return list
       }
     }
     throw new BrokerError(
@@ -144,14 +153,21 @@ function checked(given: SettingsChange['settings']): { set: Partial<TenantSettin
   return { set: settings, unset: unset as SettingName[] }
 }
 
-function listOf(tenant: TenantId | null, layers: SettingLayers, version: number): SettingList {
+function listOf(
+  tenant: TenantId | null,
+  layers: SettingLayers,
+  version: number,
+  limits: NodeLimits,
+): Required<SettingList> {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
   const settings = names.map((name): SettingInfo => {
     const source = sources.find((each) => layers[each]?.[name] !== undefined)!
     return { name, value: layers[source]![name]!, source, ...SETTINGS[name] }
   })
-  return { tenant, version, settings }
+  const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
+  const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
+  return { tenant, version, settings, warnings }
 }
 
 function versionOf(record: Setting | null): number {

@@ -6,6 +6,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../contract.ts'
+import { decodeText, describeFileError } from '../text-file.ts'
 import { CredentialMemory } from './credential-memory.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
@@ -252,10 +253,10 @@ function isWrittenInPlace(before: string, now: string): boolean {
 
 async function readText(path: string): Promise<string> {
   try {
-    return await readFile(path, 'utf8')
+    return decodeText(await readFile(path))
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException
-    const why = code === 'ENOENT' ? 'there is no such file; "flockmq passwd" makes one' : (code ?? String(cause))
+    const why = code === 'ENOENT' ? 'there is no such file; "flockmq passwd" makes one' : describeFileError(cause)
     throw new BrokerError('CONFIG_INVALID', `Cannot read "${path}": ${why}`, { cause })
   }
 }

@@ -5,6 +5,7 @@ import { type Document, isMap, isScalar, isSeq, parseDocument, type YAMLMap, typ
 import { BrokerError } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/sync-directory.js'
+import { decodeText } from '../text-file.ts'
 import { fingerprint } from './file-watch.ts'
 import { splitUserName } from './identity.ts'
 import { hashPassword, hashPasswordForMosquitto } from './password.ts'
@@ -49,7 +50,7 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
 
 /** The users of a file, as they stand there. */
 export async function listUsers(file: string): Promise<{ tenant: string; user: string; superuser: boolean }[]> {
-  const { users } = parseUsersFile(await readFile(file, 'utf8'), file)
+  const { users } = parseUsersFile(decodeText(await readFile(file)), file)
   return [...users.values()].map(({ tenant, name, superuser }) => ({ tenant, user: name, superuser }))
 }
 
@@ -96,8 +97,8 @@ function isPlain(tenant: string, name: string): boolean {
 function setInLines(text: string, tenant: string, name: string, hash: string | null): string {
   const fits = (line: string): boolean => {
     const colon = line.indexOf(':')
-    if (colon < 1 || line.startsWith('#')) return false
-    const found = splitUserName(line.slice(0, colon))
+    if (colon < 1 || line.trimStart().startsWith('#')) return false
+    const found = splitUserName(line.slice(0, colon).trim())
     return found.tenant === tenant && found.user === name
   }
   const lines = text.replace(/\r?\n$/, '').split(/\r?\n/)
@@ -132,7 +133,7 @@ async function editAlone(
 ): Promise<void> {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const before = await fingerprint(target)
-    const text = before === 'missing' ? NEW_FILE : await readFile(target, 'utf8')
+    const text = before === 'missing' ? NEW_FILE : decodeText(await readFile(target))
     const changed = await change(text)
     if (changed === text) return
     // What the broker could not read is never put in place of what it can.

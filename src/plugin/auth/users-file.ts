@@ -1,5 +1,7 @@
-import { type Document, isMap, LineCounter, parseDocument, type Tags } from 'yaml'
+import { type Document, isMap, type Tags } from 'yaml'
 import { BrokerError } from '../../base/errors.ts'
+import { findChoice, readBoolean } from '../../base/option-value.ts'
+import { parseYaml, withoutValue } from '../yaml-document.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
 import { isTenantName, splitUserName } from './identity.ts'
@@ -45,37 +47,52 @@ export function nameOf(name: string, tenant: string | null): { tenant: string; u
  */
 export function parseUsersFile(text: string, file: string): UsersFile {
   if (isLineFormat(text)) return parseLines(text, file)
+  rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
   const { users, anonymous, acl } = reader.fields([], ['users', 'anonymous', 'acl'])
   if (users === undefined) throw reader.error([], 'misses "users:", a list, which may be empty ([])')
   return {
     users: readUsers(reader),
-    anonymous: anonymous === undefined ? false : reader.choice(['anonymous'], ['deny', 'allow']) === 'allow',
+    anonymous: anonymous === undefined ? false : reader.flag(['anonymous'], ['deny', 'allow']),
     acl: acl === undefined ? null : readAcl(reader),
   }
 }
 
 /** Reads a file that holds only the section `acl:`. */
 export function parseAclFile(text: string, file: string): Acl {
+  rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
   if (reader.fields([], ['acl']).acl === undefined) throw reader.error([], 'misses "acl:"')
   return readAcl(reader)
 }
 
-/** True for the `user:hash` lines of mosquitto_passwd: the first line that says something has a hash after the colon. */
+/**
+ * True for the `user:hash` lines of mosquitto_passwd: the first line that is not a comment has a hash after the colon, or any
+ * text without the space that YAML requires there.
+ */
 export function isLineFormat(text: string): boolean {
-  const first = /^(?!#)\S.*$/m.exec(text)
-  return first !== null && /^[^:]+:\$/.test(first[0])
+  const first = /^[ \t]*([^#\s].*)$/m.exec(text)?.[1] ?? ''
+  if (/^[^:]+:\$/.test(first)) return true
+  return !/^([{[%]|---|["']?(users|anonymous|acl)["']?\s*:)/.test(first) && /^[^:]+:(\S|\s+\$)/.test(first)
+}
+
+function rejectMosquittoAcl(text: string, file: string): void {
+  const line = text.split('\n').findIndex((each) => /^(user|topic|pattern)[ \t]+[^\s:]/.test(each))
+  if (line < 0) return
+  const advice = 'write the rules in YAML under "acl:" (conf/README.md shows how to convert them)'
+  throw invalid(file, line + 1, `this is a mosquitto ACL file, which is not supported; ${advice}`)
 }
 
 function parseLines(text: string, file: string): UsersFile {
   const users = new Map<string, FileUser>()
   for (const [index, line] of text.split(/\r?\n/).entries()) {
-    if (line.trim() === '' || line.startsWith('#')) continue
+    if (/^\s*(#|$)/.test(line)) continue
     const colon = line.indexOf(':')
     const fail = (problem: string) => invalid(file, index + 1, problem)
     if (colon < 1) throw fail('expected "user:hash" or "tenant/user:hash"')
-    const { tenant, user } = splitUserName(line.slice(0, colon))
+    if (line.includes('\uFFFD')) throw fail('the text is not valid UTF-8; save the file as UTF-8')
+    // As in mosquitto, white space around the name is not part of it.
+    const { tenant, user } = splitUserName(line.slice(0, colon).trim())
     addUser(users, { tenant, name: user, hash: line.slice(colon + 1).trim(), superuser: false }, fail)
   }
   return { users, anonymous: false, acl: null }
@@ -154,15 +171,16 @@ type Path = readonly (string | number)[]
 /** Reads YAML by path; every error names the line. */
 class Reader {
   readonly #file: string
-  readonly #lines = new LineCounter()
+  readonly #lineAt: (offset: number) => number
   readonly #document: Document
   readonly #root: unknown
 
   constructor(text: string, file: string) {
     this.#file = file
-    this.#document = parseDocument(text, { ...NO_NUMBERS, lineCounter: this.#lines })
-    const problem = this.#document.errors[0]
-    if (problem) throw invalid(file, this.#lines.linePos(problem.pos[0]).line, problem.message.split('\n')[0]!)
+    const { document, problems, lineAt } = parseYaml(text, NO_NUMBERS)
+    this.#document = document
+    this.#lineAt = lineAt
+    if (problems[0]) throw invalid(file, problems[0].line, problems[0].message)
     try {
       // Aliases may multiply what a small file holds: none of it is needed here.
       this.#root = this.#document.toJS({ maxAliasCount: 100 })
@@ -179,7 +197,7 @@ class Reader {
     }
     for (const name of Object.keys(value)) {
       if (!(names as readonly string[]).includes(name)) {
-        throw this.error([...path, name], `unknown key ${quote(name)}; expected ${names.join(', ')}`)
+        throw this.error([...path, name], `unknown key ${quote(withoutValue(name))}; expected ${names.join(', ')}`)
       }
     }
     return value as { readonly [Key in Name]?: unknown }
@@ -205,15 +223,17 @@ class Reader {
     return value.map((_, index) => this.text([...path, index]))
   }
 
-  flag(path: Path): boolean {
-    const value = this.#at(path)
-    if (typeof value !== 'boolean') throw this.error(path, `expected true or false at "${path.join('.')}"`)
-    return value
+  /** @param words further spellings of false and true */
+  flag(path: Path, words?: readonly [no: string, yes: string]): boolean {
+    const value = readBoolean(this.#at(path))
+    if (value !== undefined) return value
+    if (words !== undefined) return this.choice(path, words) === words[1]
+    throw this.error(path, `expected true or false at "${path.join('.')}"`)
   }
 
   choice<Choice extends string>(path: Path, choices: readonly Choice[]): Choice {
     const value = this.#at(path)
-    const choice = choices.find((candidate) => candidate === value)
+    const choice = findChoice(choices, value)
     if (choice === undefined) throw this.error(path, `expected ${choices.join(' or ')} at "${path.join('.')}"`)
     return choice
   }
@@ -238,7 +258,7 @@ class Reader {
       const key = path[length - 1]
       const pair = isMap(parent) ? parent.items.find((item) => String(item.key) === String(key)) : undefined
       const node = (pair?.key ?? this.#document.getIn(path.slice(0, length), true)) as { range?: number[] } | undefined
-      if (node?.range?.[0] !== undefined) return this.#lines.linePos(node.range[0]).line
+      if (node?.range?.[0] !== undefined) return this.#lineAt(node.range[0])
     }
     return 1
   }

@@ -5,6 +5,7 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { FileWatch, fingerprint } from '../auth/file-watch.ts'
+import { decodeText } from '../text-file.ts'
 import type { Signers } from './signers.ts'
 
 export type Key = CryptoKey | Uint8Array
@@ -55,7 +56,7 @@ export class KeySet {
 
 /** Reads a key set (JSON), or public keys and certificates (PEM), of which there may be several. */
 export function parseKeys(text: string): KeySet {
-  if (text.trimStart().startsWith('{')) return new KeySet(JSON.parse(text) as JSONWebKeySet, true)
+  if (text.trimStart().startsWith('{')) return new KeySet(parseJson(text) as JSONWebKeySet, true)
   const blocks = text.match(/-----BEGIN ([A-Z ]+)-----[^-]+-----END \1-----/g) ?? []
   if (blocks.length === 0) throw new Error('it holds neither PEM nor a key set')
   const keys = blocks.map((block) => {
@@ -64,6 +65,15 @@ export function parseKeys(text: string): KeySet {
     return createPublicKey(block).export({ format: 'jwk' }) as JsonWebKey
   })
   return new KeySet({ keys } as JSONWebKeySet, false)
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    // The parser's message quotes the text, which may be a private key given by mistake.
+    throw new Error('it is not valid JSON')
+  }
 }
 
 /** Keys of a file that may be replaced while the broker runs; one that cannot be read changes nothing. */
@@ -100,7 +110,7 @@ export class FileKeys implements KeySource {
   async #read(): Promise<void> {
     this.#lastRead = await fingerprint(this.#path)
     try {
-      this.#keys = parseKeys(await readFile(this.#path, 'utf8'))
+      this.#keys = parseKeys(decodeText(await readFile(this.#path)))
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : String(cause)
       throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })

@@ -17,6 +17,7 @@ export const JWT_OPTIONS = {
   },
   keyFile: {
     type: 'string',
+    path: true,
     default: null,
     absent: 'keys come from jwks or secret',
     sentence: 'File of public keys or certificates (PEM) or of a key set (JSON); read again when it changes.',

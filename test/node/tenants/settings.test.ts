@@ -35,7 +35,8 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
     query: async (_key: Uint8Array, query: MetaQuery) => meta.query(query),
   } as unknown as MetaRanges
   const { observer } = late ? new LocalMeta().found('n1') : meta
-  const desk = new SettingsDesk({ meta: ranges, state: () => observer.state, settings, log: silentLogger })
+  const limits = { packetBytesMax: 2 ** 20 }
+  const desk = new SettingsDesk({ meta: ranges, state: () => observer.state, settings, limits, log: silentLogger })
   const routes = settingsRoutes(desk)
   const ask = async (method: string, path: string, request: { body?: unknown; caller?: Caller } = {}) => {
     const [, name] = /\/settings\/(.+)$/.exec(path) ?? []

@@ -1,0 +1,106 @@
+import type { OptionUnit } from './option.ts'
+
+/** Decimal prefixes are powers of 1000 and binary prefixes powers of 1024, as in Kubernetes. */
+const PREFIXES = new Map([
+  ['', 1],
+  ['k', 1e3],
+  ['m', 1e6],
+  ['g', 1e9],
+  ['t', 1e12],
+  ['ki', 1024],
+  ['mi', 1024 ** 2],
+  ['gi', 1024 ** 3],
+  ['ti', 1024 ** 4],
+])
+const TIME_UNITS_MS = new Map([
+  ['ms', 1],
+  ['s', 1e3],
+  ['sec', 1e3],
+  ['m', 60e3],
+  ['min', 60e3],
+  ['h', 3600e3],
+  ['d', 86_400e3],
+  ['w', 7 * 86_400e3],
+])
+
+/** Longer text is not parsed, which bounds the work of the regular expressions. */
+const TEXT_LENGTH_MAX = 100
+const NUMBER = String.raw`\d+(?:_\d{3})*(?:\.\d+)?`
+const WITH_SUFFIX = new RegExp(String.raw`^(-?${NUMBER})\s*([a-z%/]*)$`)
+const DURATION_PART = new RegExp(String.raw`(${NUMBER})\s*([a-z]+)\s*`, 'gy')
+
+/**
+ * Converts text such as `10Mi`, `100k` or `1m30s` to a number of `unit`. Letter case is ignored, so the unit of the option
+ * decides whether `m` means minutes or millions. Returns undefined if the text is not a number or its suffix does not fit.
+ */
+export function parseQuantity(text: string, unit: OptionUnit | undefined): number | undefined {
+  const lower = text.trim().toLowerCase()
+  if (lower.length > TEXT_LENGTH_MAX) return undefined
+  const [, digits, suffix = ''] = WITH_SUFFIX.exec(lower) ?? []
+  if (digits !== undefined && suffix === '') return toNumber(digits)
+  if (unit === 'seconds' || unit === 'ms') {
+    const ms = parseDurationMs(lower)
+    return ms === undefined ? undefined : rounded(unit === 'ms' ? ms : ms / 1000)
+  }
+  const factor = factorOf(suffix, unit)
+  return digits === undefined || factor === undefined ? undefined : rounded(toNumber(digits) * factor)
+}
+
+/** The spellings that {@link parseQuantity} accepts for `unit`, for error messages. */
+export function quantityExamples(unit: OptionUnit | undefined): string {
+  switch (unit) {
+    case 'bytes':
+    case 'bytes per second':
+      return '4096, 64k, 10M, 10MB, 10Mi or 10MiB'
+    case 'seconds':
+    case 'ms':
+      return '500ms, 10s, 1m30s, 2h or 7d'
+    case 'count':
+    case 'per second':
+      return '500, 100k or 2M'
+    case 'percent':
+      return '20 or 20%'
+    case undefined:
+      return 'digits only'
+  }
+}
+
+function factorOf(suffix: string, unit: OptionUnit | undefined): number | undefined {
+  switch (unit) {
+    case 'bytes':
+      return PREFIXES.get(suffix.replace(/b$/, ''))
+    case 'bytes per second':
+      return PREFIXES.get(suffix.replace(/b?(\/s)?$/, ''))
+    case 'count':
+      return PREFIXES.get(suffix)
+    case 'per second':
+      return PREFIXES.get(suffix.replace(/\/s$/, ''))
+    default:
+      return unit === 'percent' && suffix === '%' ? 1 : undefined
+  }
+}
+
+/** Every part needs a unit, and the units must descend: `1m30` and `30s1m` are more likely typing errors than intended. */
+function parseDurationMs(text: string): number | undefined {
+  let total = 0
+  let length = 0
+  let previous = Number.POSITIVE_INFINITY
+  for (const [part, digits, unit] of text.matchAll(DURATION_PART)) {
+    const factor = TIME_UNITS_MS.get(unit!)
+    if (factor === undefined || factor >= previous) return undefined
+    total += toNumber(digits!) * factor
+    length += part.length
+    previous = factor
+  }
+  return length > 0 && length === text.length ? total : undefined
+}
+
+function toNumber(digits: string): number {
+  return Number(digits.replaceAll('_', ''))
+}
+
+/** Removes floating-point error: 1.1 kB is 1100 bytes, not 1100.0000000000002. */
+function rounded(value: number): number {
+  const nearest = Math.round(value)
+  return Math.abs(value - nearest) < 1e-6 ? nearest : value
+}

@@ -1,0 +1,194 @@
+import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { open, readFile } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { systemClock } from '../base/clock.ts'
+import { silentLogger } from '../base/logging.ts'
+import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
+import { parseAclFile, parseUsersFile } from '../plugin/auth/users-file.ts'
+import { chooseAuth } from '../plugin/auth-choice.ts'
+import type { AuthPlugin } from '../plugin/contract.ts'
+import { EventBus } from '../plugin/event-bus.ts'
+import {
+  AUTH_SHAPE,
+  BALANCER_SHAPE,
+  EVENTS_SHAPE,
+  loadPlugin,
+  type PluginShape,
+  SETTINGS_SHAPE,
+  SUB_BROKER_SHAPE,
+  THROTTLE_SHAPE,
+  USER_PROPERTIES_SHAPE,
+} from '../plugin/load.ts'
+import { makeSinks } from '../plugin/sinks/index.ts'
+import { decodeText, describeFileError } from '../plugin/text-file.ts'
+import type { Config } from './config/index.ts'
+import { prepareDataFolder } from './folder/data-folder.ts'
+import { folderError } from './folder/folder-error.ts'
+
+const PATH_SHOWN_MAX = 200
+const CONTEXT = { clock: systemClock, logger: silentLogger }
+
+/**
+ * Opens every file that a node with this configuration would open, with the loaders that start-up uses, and returns one line for
+ * each problem. It writes nothing, takes no lock and opens no port, so it can run beside a running node.
+ */
+export async function checkFiles(config: Config): Promise<string[]> {
+  const { node, mqtt, api, rpc, plugins } = config
+  const problems = await attempt('node.data', () => checkDataDirectory(node.data))
+  for (const [name, { enabled, type, tls, path }] of Object.entries(mqtt.listeners)) {
+    if (!enabled || !node.roles.includes('mqtt')) continue
+    const key = `mqtt.listeners.${name}`
+    if (type === 'tls' || type === 'wss') problems.push(...(await checkCertificates(key, tls)))
+    if (type === 'unix' && path !== null) problems.push(...checkSocketDirectory(`${key}.path`, path))
+  }
+  problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))
+  problems.push(...(await checkCertificates('rpc', rpc.tls)))
+  problems.push(...(await checkAuth(plugins)), ...(await checkModules(plugins)), ...(await checkSinks(plugins)))
+  return problems
+}
+
+/** Runs a loader and returns its error, prefixed with the key unless it starts with it. */
+async function attempt(key: string, load: () => unknown): Promise<string[]> {
+  try {
+    await load()
+    return []
+  } catch (error) {
+    const message = error instanceof Error ? error.message : String(error)
+    return [message.startsWith(key) ? message : `${key}: ${message}`]
+  }
+}
+
+/** The loaders stop at the first file that they cannot read; this reports each of them. */
+async function checkReadable(files: Record<string, string | null>): Promise<string[]> {
+  const problems: string[] = []
+  for (const [key, path] of Object.entries(files)) {
+    if (path === null) continue
+    try {
+      const file = await open(path)
+      await file.read(Buffer.alloc(1)).finally(() => file.close())
+    } catch (error) {
+      // Text this long is more likely the encoded key itself than its path.
+      const shown = path.length > PATH_SHOWN_MAX ? 'the file' : `"${resolve(path)}"`
+      problems.push(`${key}: cannot read ${shown}: ${describeFileError(error)}`)
+    }
+  }
+  return problems
+}
+
+function checkDataDirectory(directory: string): void {
+  const path = resolve(directory)
+  let existing = path
+  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+  if (!statSync(existing).isDirectory()) throw folderError(path, { code: 'ENOTDIR' })
+  try {
+    accessSync(existing, constants.W_OK | constants.X_OK)
+  } catch (error) {
+    throw folderError(path, error)
+  }
+  // On an existing directory this only reads: it refuses foreign content and a newer format.
+  if (existing === path) prepareDataFolder(path)
+}
+
+function checkSocketDirectory(key: string, path: string): string[] {
+  const directory = dirname(resolve(path))
+  try {
+    accessSync(directory, constants.W_OK | constants.X_OK)
+    return []
+  } catch (error) {
+    const reason = existsSync(directory) ? describeFileError(error) : 'there is no such directory'
+    return [`${key}: cannot create a socket in "${directory}": ${reason}`]
+  }
+}
+
+async function checkCertificates(key: string, files: PemFiles): Promise<string[]> {
+  const unreadable = await checkReadable({
+    [`${key}.tls.cert`]: files.cert,
+    [`${key}.tls.key`]: files.key,
+    [`${key}.tls.ca`]: files.ca,
+  })
+  // A certificate without a key, or the reverse, is reported by the configuration rules.
+  if (unreadable.length > 0 || files.cert === null || files.key === null) return unreadable
+  return await attempt(key, () => loadCredentials(key, files))
+}
+
+async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
+  const { auth, authFile, authJwt, authHttp } = plugins
+  const load = async (start: boolean) => {
+    const guard = { ...CONTEXT, events: new EventBus(CONTEXT) }
+    const loadModule = () => loadPlugin<AuthPlugin>('auth', auth, AUTH_SHAPE, process.cwd(), CONTEXT)
+    const { plugin } = await chooseAuth({ ...plugins, ...CONTEXT, folder: process.cwd() }, guard, loadModule)
+    if (!start) return
+    await plugin.start?.()
+    await plugin.stop?.()
+  }
+  switch (auth) {
+    case 'file':
+      return await checkUsersAndAcl(authFile, () => load(true))
+    case 'jwt': {
+      // A key set behind a URL is not fetched: the check must not depend on the network.
+      if (authJwt.keyFile === null || authJwt.jwks !== null) return []
+      const unreadable = await checkReadable({ 'plugins.authJwt.keyFile': authJwt.keyFile })
+      return unreadable.length > 0 ? unreadable : await attempt('plugins.authJwt.keyFile', () => load(true))
+    }
+    case 'http':
+      return isUrl(authHttp.url) ? await attempt('plugins.authHttp', () => load(false)) : []
+    default:
+      return await attempt('plugins.auth', () => load(false))
+  }
+}
+
+async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], load: () => unknown): Promise<string[]> {
+  const users = await checkReadable({ 'plugins.authFile.path': path })
+  const rules = await checkReadable({ 'plugins.authFile.acl': acl })
+  if (users.length === 0 && path !== null) {
+    users.push(...(await attempt('plugins.authFile.path', async () => parseUsersFile(await readText(path), path))))
+  }
+  if (rules.length === 0 && acl !== null) {
+    rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readText(acl), acl))))
+  }
+  if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
+  // Each file is valid alone. The plugin checks that they fit together.
+  return await attempt('plugins.authFile', load)
+}
+
+async function readText(path: string): Promise<string> {
+  return decodeText(await readFile(path))
+}
+
+/** Modules are imported and their factories called, as at start-up. The plugins are not started. */
+async function checkModules(plugins: Config['plugins']): Promise<string[]> {
+  const kinds: [keyof typeof plugins, string, readonly (string | null)[], PluginShape][] = [
+    ['events', 'event', plugins.events, EVENTS_SHAPE],
+    ['settings', 'settings', [plugins.settings], SETTINGS_SHAPE],
+    ['throttle', 'throttle', [plugins.throttle], THROTTLE_SHAPE],
+    ['balancer', 'balancer', [plugins.balancer], BALANCER_SHAPE],
+    ['userProperties', 'user properties', [plugins.userProperties], USER_PROPERTIES_SHAPE],
+    ['subBrokers', 'sub-broker', plugins.subBrokers, SUB_BROKER_SHAPE],
+  ]
+  const problems: string[] = []
+  for (const [key, kind, specifiers, shape] of kinds) {
+    for (const specifier of specifiers.filter((each) => each !== null)) {
+      problems.push(
+        ...(await attempt(`plugins.${key}`, () => loadPlugin(kind, specifier, shape, process.cwd(), CONTEXT))),
+      )
+    }
+  }
+  return problems
+}
+
+/** Constructing a webhook validates its headers, which may come from a file. */
+async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
+  const problems: string[] = []
+  for (const [name, sink] of Object.entries(sinks)) {
+    if (sink.type !== 'webhook' || !isUrl(sink.url)) continue
+    problems.push(
+      ...(await attempt(`plugins.sinks.${name}`, () => makeSinks({ [name]: sink }, systemClock, silentLogger))),
+    )
+  }
+  return problems
+}
+
+/** A missing or invalid URL is reported by the configuration rules. */
+function isUrl(url: string | null): boolean {
+  return url !== null && URL.canParse(url)
+}

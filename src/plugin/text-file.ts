@@ -1,0 +1,54 @@
+import { closeSync, openSync, readSync } from 'node:fs'
+
+const CHUNK_BYTES = 64 * 1024
+
+/**
+ * Decodes a text file as editors save it: UTF-8 with or without a byte order mark, or UTF-16, which Windows PowerShell writes.
+ * Line endings become `\n`. Bytes that are not valid UTF-8 become U+FFFD, which parsers reject outside comments.
+ */
+export function decodeText(bytes: Uint8Array): string {
+  const text = new TextDecoder(encodingOf(bytes)).decode(bytes)
+  // Files that were concatenated have a byte order mark at the start of later lines too.
+  return text.replaceAll(/\r+\n?/g, '\n').replaceAll(/^\uFEFF+/gm, '')
+}
+
+/** UTF-16 without a byte order mark is recognized by the zero byte of a leading ASCII character (YAML 1.2, section 5.2). */
+function encodingOf([first, second]: Uint8Array): string {
+  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
+  if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0)) return 'utf-16be'
+  return 'utf-8'
+}
+
+/** Reads and decodes a file or pipe of at most `bytesMax` bytes. Pass what it throws to {@link describeFileError}. */
+export function readTextFileSync(path: string, bytesMax: number): string {
+  const descriptor = openSync(path, 'r')
+  try {
+    const chunks: Buffer[] = []
+    for (let total = 0; total <= bytesMax; ) {
+      const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
+      const length = readSync(descriptor, chunk)
+      if (length === 0) return decodeText(Buffer.concat(chunks))
+      chunks.push(chunk.subarray(0, length))
+      total += length
+    }
+    throw new Error(`it is larger than ${bytesMax} bytes`)
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+const FILE_ERRORS: Readonly<Record<string, string>> = {
+  ENOENT: 'there is no such file',
+  EACCES: 'permission denied',
+  EPERM: 'permission denied',
+  EISDIR: 'it is a directory',
+  ENOTDIR: 'a part of the path is not a directory',
+  ELOOP: 'too many levels of symbolic links',
+  ENAMETOOLONG: 'the name is too long',
+}
+
+/** Why a file could not be read. The result never repeats the path, which may be a misplaced secret. */
+export function describeFileError(error: unknown): string {
+  const { code, message } = error as NodeJS.ErrnoException
+  return code === undefined ? message : (FILE_ERRORS[code] ?? code)
+}

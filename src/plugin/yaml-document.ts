@@ -1,0 +1,96 @@
+import {
+  type Document,
+  type ErrorCode,
+  LineCounter,
+  parseDocument,
+  type Scalar,
+  type SchemaOptions,
+  visit,
+  type YAMLError,
+} from 'yaml'
+
+export interface YamlProblem {
+  line: number
+  /** Never quotes the file, which may hold secrets. */
+  message: string
+}
+
+export interface YamlDocument {
+  document: Document
+  /** Syntax errors, and text that is valid YAML but would not be read as its author meant. */
+  problems: YamlProblem[]
+  /** The line number of a character offset. */
+  lineAt(offset: number): number
+}
+
+const QUOTE_IT = 'put the value in straight quotes'
+
+/** Replacements for parser messages that quote the source or do not name the usual cause. */
+const MESSAGES: Partial<Record<ErrorCode, string>> = {
+  BAD_DQ_ESCAPE: "invalid backslash escape in double quotes; use 'single quotes'",
+  BAD_DIRECTIVE: 'unsupported % directive',
+  BAD_SCALAR_START: `a value starts with a reserved character; ${QUOTE_IT}`,
+  MULTIPLE_DOCS: 'the file holds more than one document; remove the --- between them',
+  TAB_AS_INDENT: 'tabs are not allowed as indentation; use spaces',
+  TAG_RESOLVE_FAILED: `tags (!name) are not supported; if the value starts with !, ${QUOTE_IT}`,
+}
+
+/** Parses a YAML file that a person wrote: the configuration, users or ACL. */
+export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocument {
+  const lines = new LineCounter()
+  const document = parseDocument(text, { ...options, lineCounter: lines, prettyErrors: false })
+  const lineAt = (offset: number) => lines.linePos(offset).line
+  // The parser only warns about an unknown tag, and would read `!env TOKEN` as the text TOKEN.
+  const errors = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')]
+  const found = errors.map((error) => ({ line: lineAt(error.pos[0]), message: describeError(error) }))
+  const anchors = new Set<string>()
+  const misread: YamlProblem[] = []
+  visit(document, {
+    Alias: (_key, { source, range }) => {
+      if (anchors.has(source)) return
+      misread.push({ line: lineAt(range![0]), message: `* starts an alias, and its anchor is not set; ${QUOTE_IT}` })
+    },
+    Collection: (_key, { anchor }) => {
+      if (anchor) anchors.add(anchor)
+    },
+    Scalar: (_key, node) => {
+      if (node.anchor) anchors.add(node.anchor)
+      const message = describeMisread(node)
+      if (message !== null) misread.push({ line: lineAt(node.range![0]), message })
+    },
+  })
+  // One mistake often causes several errors: keep the first of each line.
+  const problems = new Map<number, YamlProblem>()
+  for (const problem of [...found.filter(isTab), ...misread, ...found]) {
+    if (!problems.has(problem.line)) problems.set(problem.line, problem)
+  }
+  return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line), lineAt }
+}
+
+function isTab({ message }: YamlProblem): boolean {
+  return message === MESSAGES.TAB_AS_INDENT
+}
+
+function describeError({ code, message }: YAMLError): string {
+  // Where the parser quotes the source, it does so after a colon.
+  return MESSAGES[code] ?? message.replace(/(?<=\w): [\s\S]*|\n[\s\S]*/, '')
+}
+
+function describeMisread({ type, value, source = '', anchor }: Scalar): string | null {
+  if (anchor && value === null && source === '') return `& starts an anchor, which leaves the value empty; ${QUOTE_IT}`
+  if (source.includes('\uFFFD')) return 'the text is not valid UTF-8; save the file as UTF-8'
+  if (type !== 'PLAIN') return null
+  if (/^[“”„‘’‚«»]/.test(source)) return 'typographic quotes do not quote a value; use straight quotes (" or \')'
+  const invisible = /^[\p{Zs}\p{Cf}]|[\p{Zs}\p{Cf}]$|(?<=:)\u00A0/u.exec(source)?.[0]
+  if (invisible === undefined) return null
+  const codePoint = invisible.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')
+  return `invisible character U+${codePoint}; remove it, or replace it with a plain space`
+}
+
+/**
+ * Makes an unknown key safe to show. In `{ token:abc }` the missing space makes the value a part of the key, so the key is
+ * cut at the first separator.
+ */
+export function withoutValue(key: string): string {
+  return key.replace(/([:=\s])[\s\S]+/, '$1...')
+}
