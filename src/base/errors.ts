@@ -4,29 +4,39 @@
  *
  * `retry`: `always` = the command was certainly not applied; `idempotent` = it may have been applied, so only a
  * numbered or idempotent command may be sent again; `never` = the same command would fail again.
+ *
+ * `temporary`: the cause lies with the broker or a backend, so the same request can succeed later or on another node. A
+ * client must never get a response that looks final for such an error.
  */
 export const ERRORS = {
-  NOT_LEADER: { retry: 'always', reason: 0x83, grpc: 9 },
-  EPOCH_MISMATCH: { retry: 'always', reason: 0x83, grpc: 9 },
-  RANGE_NOT_FOUND: { retry: 'always', reason: 0x83, grpc: 5 },
-  REPLICA_GONE: { retry: 'always', reason: 0x83, grpc: 9 },
-  SEQUENCE_GAP: { retry: 'always', reason: 0x83, grpc: 9 },
-  OVERLOADED: { retry: 'always', reason: 0x97, grpc: 8 },
-  NO_QUORUM: { retry: 'idempotent', reason: 0x83, grpc: 14 },
-  TIMEOUT: { retry: 'idempotent', reason: 0x83, grpc: 4 },
-  UNAVAILABLE: { retry: 'idempotent', reason: 0x88, grpc: 14 },
-  CANCELLED: { retry: 'idempotent', reason: 0x83, grpc: 1 },
-  CONFLICT: { retry: 'never', reason: 0x8e, grpc: 10 },
-  NOT_FOUND: { retry: 'never', reason: 0x83, grpc: 5 },
-  QUOTA_EXCEEDED: { retry: 'never', reason: 0x97, grpc: 8 },
-  NOT_AUTHORIZED: { retry: 'never', reason: 0x87, grpc: 7 },
-  INVALID_ARGUMENT: { retry: 'never', reason: 0x83, grpc: 3 },
-  CONFIG_INVALID: { retry: 'never', reason: 0x83, grpc: 3 },
-  PLUGIN_FAILED: { retry: 'never', reason: 0x83, grpc: 13 },
-  STORAGE_FAILED: { retry: 'never', reason: 0x83, grpc: 15 },
-  RANGE_HALTED: { retry: 'never', reason: 0x83, grpc: 13 },
-  CLOSED: { retry: 'never', reason: 0x8b, grpc: 14 },
-} as const satisfies Record<string, { retry: 'always' | 'idempotent' | 'never'; reason: number; grpc: number }>
+  NOT_LEADER: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
+  EPOCH_MISMATCH: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
+  RANGE_NOT_FOUND: { retry: 'always', temporary: true, reason: 0x83, grpc: 5 },
+  REPLICA_GONE: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
+  SEQUENCE_GAP: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
+  OVERLOADED: { retry: 'always', temporary: true, reason: 0x97, grpc: 8 },
+  NO_QUORUM: { retry: 'idempotent', temporary: true, reason: 0x83, grpc: 14 },
+  TIMEOUT: { retry: 'idempotent', temporary: true, reason: 0x83, grpc: 4 },
+  UNAVAILABLE: { retry: 'idempotent', temporary: true, reason: 0x88, grpc: 14 },
+  CANCELLED: { retry: 'idempotent', temporary: true, reason: 0x83, grpc: 1 },
+  CONFLICT: { retry: 'never', temporary: false, reason: 0x8e, grpc: 10 },
+  NOT_FOUND: { retry: 'never', temporary: false, reason: 0x83, grpc: 5 },
+  QUOTA_EXCEEDED: { retry: 'never', temporary: false, reason: 0x97, grpc: 8 },
+  NOT_AUTHORIZED: { retry: 'never', temporary: false, reason: 0x87, grpc: 7 },
+  INVALID_ARGUMENT: { retry: 'never', temporary: false, reason: 0x83, grpc: 3 },
+  CONFIG_INVALID: { retry: 'never', temporary: false, reason: 0x83, grpc: 3 },
+  PLUGIN_FAILED: { retry: 'never', temporary: true, reason: 0x83, grpc: 13 },
+  STORAGE_FAILED: { retry: 'never', temporary: true, reason: 0x83, grpc: 15 },
+  RANGE_HALTED: { retry: 'never', temporary: true, reason: 0x83, grpc: 13 },
+  CLOSED: { retry: 'never', temporary: true, reason: 0x8b, grpc: 14 },
+} as const satisfies Record<string, ErrorSpec>
+
+interface ErrorSpec {
+  retry: 'always' | 'idempotent' | 'never'
+  temporary: boolean
+  reason: number
+  grpc: number
+}
 
 export type ErrorCode = keyof typeof ERRORS
 
@@ -47,4 +57,9 @@ export class BrokerError extends Error {
   get reasonCode(): number {
     return ERRORS[this.code].reason
   }
+}
+
+/** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
+export function isTemporary(error: unknown): boolean {
+  return !(error instanceof BrokerError) || ERRORS[error.code].temporary
 }

@@ -11,6 +11,7 @@ import type {
   ExtendedAuthResult,
   Identity,
   Permissions,
+  PublishDecision,
   SubscribeDecision,
 } from './contract.ts'
 import { type Asker, type GuardOptions, isPromise, PluginGuard } from './plugin-guard.ts'
@@ -26,7 +27,7 @@ export interface AuthGateOptions extends GuardOptions {
 
 /**
  * The auth plugin as the front end sees it: it never throws, always answers in time, and in doubt refuses
- * (CONNECT: 0x88; a check: not allowed).
+ * as a temporary failure (0x88; a publish check: null).
  */
 export class AuthGate implements AuthPlugin, MetricSource {
   readonly name: string
@@ -125,26 +126,33 @@ class GuardedPermissions implements Permissions {
     return this.#guard.askSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
   }
 
-  publish(topic: string, qos: QoS, retain: boolean): boolean | Promise<boolean> {
-    return this.#check('publish', () => this.#permissions.publish(topic, qos, retain))
+  publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
+    const ask = () => this.#permissions.publish(topic, qos, retain)
+    return this.#guard.ask<PublishDecision>('publish', this.#asker, ask, isPublishDecision, () => null)
   }
 
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision> {
     const ask = () => this.#permissions.subscribe(filter, qos)
-    return this.#guard.ask<SubscribeDecision>('subscribe', this.#asker, ask, isSubscribeDecision, () => false)
+    return this.#guard.ask<SubscribeDecision>(
+      'subscribe',
+      this.#asker,
+      ask,
+      isSubscribeDecision,
+      () => UNAVAILABLE.reasonCode,
+    )
   }
 
   receive(topic: string): boolean {
     return this.#guard.askSync('receive', this.#asker, () => this.#permissions.receive(topic) === true, false)
   }
-
-  #check(call: string, ask: () => boolean | Promise<boolean>): boolean | Promise<boolean> {
-    return this.#guard.ask<boolean>(call, this.#asker, ask, isBoolean, () => false)
-  }
 }
 
 function isBoolean(answer: unknown): boolean {
   return typeof answer === 'boolean'
+}
+
+function isPublishDecision(answer: unknown): boolean {
+  return answer === null || isBoolean(answer)
 }
 
 function isSubscribeDecision(answer: unknown): boolean {

@@ -75,6 +75,9 @@ export interface Identity {
 /** True = allowed. */
 export type SubscribeDecision = boolean | number
 
+/** True = allowed, false = denied, null = the authorizer is unavailable and the client should retry. */
+export type PublishDecision = boolean | null
+
 /** What a client may do. `all` spares every check. */
 export interface Permissions {
   readonly all: boolean
@@ -88,8 +91,11 @@ export interface Permissions {
    * when {@link AuthPlugin.generation} is raised.
    */
   readonly revoked?: boolean
-  publish(topic: string, qos: QoS, retain: boolean): boolean | Promise<boolean>
-  /** False is 0x87; a number is the MQTT 5 reason code of another refusal, 0x80 or more. */
+  publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
+  /**
+   * False is 0x87; a number is the MQTT 5 reason code of another refusal, 0x80 or more. 0x88 and 0x89 mean that the
+   * authorizer is unavailable: the connection is closed without a SUBACK, so that the client retries.
+   */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
    * Asked before a retained message is delivered; where the rules are {@link atHand}, also for each message to a persistent

@@ -39,7 +39,8 @@ export const routeCoprocessor: RouteCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  grows: (command) => command.op === 'add',
+  // Routes are small, and a reader needs them to drain its queue, so they are accepted when the disk is almost full.
+  grows: () => false,
   mutate,
   query,
   due: () => [],

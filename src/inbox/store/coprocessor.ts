@@ -23,8 +23,9 @@ export const inboxCoprocessor: InboxCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  // Attaching and acknowledging stay possible with little space: they are what drains queues.
-  grows: ({ type }) => type === 'insert' || type === 'subscribe' || type === 'join',
+  // Only messages are rejected when the disk is almost full. A reader must be able to attach, subscribe and acknowledge,
+  // because that is what drains the queues.
+  grows: ({ type }) => type === 'insert',
   cutNear,
   mutate,
   query,

@@ -132,6 +132,7 @@ async function judge(
   const allowed =
     !front.router.isReserved(tenant, will.topic) &&
     (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
+  if (allowed === null) return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is not available now' }
   return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client may not publish its will' }
 }
 

@@ -15,8 +15,9 @@ import {
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClaimedConnection } from '../registry/index.ts'
 import type { Published } from '../routing/waiter.ts'
-import type { Attachment, Effect, Input } from '../session/effects.ts'
+import type { Attachment, Effect, FilterOutcome, Input } from '../session/effects.ts'
 import { Outbound } from '../session/outbound.ts'
+import { failureReason, isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { attach } from './attach.ts'
 import { judgeTenant, toAuthRequest } from './auth-request.ts'
 import type { Connection } from './connection.ts'
@@ -34,6 +35,13 @@ import { withdrawSince } from './withdrawals.ts'
 
 /** How long an older connection may take to settle its publishes before a newer one goes on. */
 const SETTLE_MS = 1000
+
+const LOST_SESSION_REASONS = {
+  'taken-over': REASON.SESSION_TAKEN_OVER,
+  expired: REASON.ADMINISTRATIVE_ACTION,
+  removed: REASON.ADMINISTRATIVE_ACTION,
+  closed: REASON.SERVER_SHUTTING_DOWN,
+} as const
 
 /**
  * The host of a session: performs what the state machine decides. All that is not a message or an acknowledgement goes
@@ -234,11 +242,16 @@ export class Control implements Registered, ClaimedConnection {
   }
 
   /** Puts a retained message of QoS 1 or 2 into the session's own queue, which gives it its packet id. */
-  queueRetained(message: Message, qos: QoS, subscriptionIds: readonly number[], done: (stored: boolean) => void): void {
+  queueRetained(
+    message: Message,
+    qos: QoS,
+    subscriptionIds: readonly number[],
+    done: (error: Error | null, stored: boolean) => void,
+  ): void {
     const { tenant, inbox, incarnation } = this.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds }
-    this.#front.inbox.insert(tenant, { message, targets: [target], dedup: null }, (_error, results) =>
-      done(results?.[0] === 'ok'),
+    this.#front.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) =>
+      done(error, results?.[0] === 'ok'),
     )
   }
 
@@ -287,13 +300,20 @@ export class Control implements Registered, ClaimedConnection {
   }
 
   #subscribe({ packetId, filters }: Extract<Effect, { type: 'subscribe' }>): void {
-    const { generation } = this.#front.auth
-    this.#await(subscribeInTurn(this.#connection, this.#subscriptions!, filters), (outcomes) => {
+    const { auth, clock } = this.#front
+    const { generation } = auth
+    const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
+    const finish = (outcomes: readonly FilterOutcome[]) => {
       this.end({ type: 'subscribed', packetId, outcomes })
       this.reports.subscribed(outcomes)
       this.#retained?.settled()
       this.#connection.subscribeEnded(outcomes.length)
       withdrawSince(generation, this.#connection)
+    }
+    this.#await(subscribeInTurn(this.#connection, this.#subscriptions!, filters), (outcomes) => {
+      const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
+      if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
+      else finish(outcomes)
     })
   }
 
@@ -482,14 +502,13 @@ export class Control implements Registered, ClaimedConnection {
     if (error instanceof BrokerError) {
       if (error.code === 'CONFLICT') return this.#lostSession('taken-over')
       this.#front.log.warn({ err: error, tenant }, 'A connection is closed: its session is not available')
-      return this.end({ type: 'end', reasonCode: REASON.UNSPECIFIED_ERROR, reason: 'The session is not available now' })
+      return this.end({ type: 'end', reasonCode: failureReason(error), reason: 'The session is not available now' })
     }
     this.#front.log.error({ err: error, tenant }, 'A connection is closed after an error')
     this.end({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'An internal error' })
   }
 
-  #lostSession(reason: 'taken-over' | 'expired' | 'removed' | 'closed'): void {
-    const reasonCode = reason === 'taken-over' ? REASON.SESSION_TAKEN_OVER : REASON.ADMINISTRATIVE_ACTION
-    this.end({ type: 'end', reasonCode, reason: `The session is ${reason}` })
+  #lostSession(reason: keyof typeof LOST_SESSION_REASONS): void {
+    this.end({ type: 'end', reasonCode: LOST_SESSION_REASONS[reason], reason: `The session is ${reason}` })
   }
 }

@@ -8,7 +8,7 @@ import { isUtf8 } from 'node:buffer'
 import { BrokerError } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { Message, QoS } from '../../base/message.ts'
-import type { Permissions, UserPropertiesPlugin } from '../../plugin/index.ts'
+import type { Permissions, PublishDecision, UserPropertiesPlugin } from '../../plugin/index.ts'
 import {
   decodeForwarded,
   encodeForwarded,
@@ -25,6 +25,7 @@ import { Publication } from '../routing/publication.ts'
 import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
 import type { Published } from '../routing/waiter.ts'
 import { AckOrder } from '../session/ack-order.ts'
+import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { InboundAliases } from '../session/topic-alias.ts'
 import { publishReason } from '../session/words.ts'
 import type { Connection } from './connection.ts'
@@ -420,7 +421,7 @@ export class Intake {
   }
 
   /** The permission is not known to be granted: denied, or to be awaited. */
-  #unsure(slot: TopicSlot, allowed: false | Promise<boolean>): void {
+  #unsure(slot: TopicSlot, allowed: false | null | Promise<PublishDecision>): void {
     this.#count()
     if (allowed === false) return this.#deny(slot.entry.topic, view.qos as QoS, view.packetId)
     // The packet is kept while the answer is awaited; nothing overtakes it, because nothing is read.
@@ -429,8 +430,9 @@ export class Intake {
     this.#fill(slot)
     const message = publication.message()
     this.#connection.block()
-    void allowed.then((granted) => {
+    void Promise.resolve(allowed).then((granted) => {
       if (this.#connection.session.state === 'closed') return
+      if (granted === null) return this.#authorizerFailed(message)
       if (!granted) this.#deny(message.topic, qos as QoS, packetId)
       else this.#connection.control.publishLate(message, packetId, dup, false)
       this.#connection.unblock()
@@ -466,6 +468,21 @@ export class Intake {
     if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
     this.failures.failed(packetId, null, error)
     this.expectAnswer(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
+  }
+
+  /**
+   * The authorizer gave no decision. QoS 0 is dropped. QoS 1 and 2 must not be acknowledged, not even as denied, so the
+   * connection is closed and the client sends the message again. Reads are paused on entry.
+   */
+  #authorizerFailed({ topic, qos, payload }: Message): void {
+    const { control, tenant, clientId } = this.#connection
+    if (qos === 0) {
+      this.#front.events.drop('unavailable', tenant, clientId, topic, qos)
+      return this.#connection.unblock()
+    }
+    const error = new BrokerError('UNAVAILABLE', 'Authorization is not available now')
+    control.reports.published({ topic, qos, bytes: payload.length }, error, 0)
+    this.#front.clock.after(RETRY_DELAY_MS, () => void control.leave(error.reasonCode, error.message))
   }
 
   #deny(topic: string, qos: QoS, packetId: number): void {

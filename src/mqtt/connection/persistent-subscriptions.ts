@@ -1,14 +1,15 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { isShared, parseSharedFilter } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, Owner } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
+import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
 import type { Connection } from './connection.ts'
 import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
-import { claimPersistent, refusalOf, type Subscribed, type Subscriptions } from './subscriptions.ts'
+import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 import { withoutDenied } from './withdrawals.ts'
 
 /** Most entries that a feed may have under way: see `FeedEntry.packetId`. */
@@ -114,7 +115,7 @@ export class PersistentSubscriptions implements Subscriptions {
         }),
       )
     } catch (error) {
-      return filters.map((request) => ({ request, refusal: request.refusal || refusalOf(error), fresh: false }))
+      return filters.map((request) => ({ request, refusal: request.refusal || failureReason(error), fresh: false }))
     }
   }
 
@@ -176,7 +177,10 @@ export class PersistentSubscriptions implements Subscriptions {
     )
   }
 
-  /** Returns 0, or why the filter is refused: then it is taken back from the list first. */
+  /**
+   * Adds the route. Returns 0, or the reason for the failure, after removing the filter from the list. A subscription that
+   * existed before survives a temporary failure: it stays marked pending, and the next connection restores its route.
+   */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
     const { front, session } = this.#connection
@@ -189,10 +193,11 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#openGroup(filter)
       return 0
     } catch (error) {
+      if (!fresh && isTemporary(error)) return failureReason(error)
       this.#filters.delete(filter)
       await front.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
       void this.#note(front.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]))
-      return refusalOf(error)
+      return failureReason(error)
     }
   }
 

@@ -1,5 +1,5 @@
 import type { QoS } from '../../base/message.ts'
-import type { Permissions } from '../../plugin/index.ts'
+import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 
 /** Topics remembered for one connection. */
 const TOPICS_MAX = 128
@@ -17,7 +17,7 @@ export class PublishGate {
     this.#permissions = permissions
   }
 
-  check(topic: string, qos: QoS, retain: boolean): boolean | Promise<boolean> {
+  check(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
     const granted = this.#granted[qos]
     if (!retain && granted.has(topic)) return true
     const answer = this.#permissions.publish(topic, qos, retain)

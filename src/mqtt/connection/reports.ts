@@ -3,6 +3,7 @@ import { type EventDetail, failureWord, type Identity, splitUserName } from '../
 import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
+import { isTemporaryReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 import { endedWord, refusedWord } from './reason-words.ts'
 
@@ -52,7 +53,7 @@ export class Reports {
   ended(version: ProtocolVersion, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
     const { tenant, clientId, session, front, control } = this.#connection
     const { reasonCode } = effect
-    const ours = reasonCode === REASON.USE_ANOTHER_SERVER || front.stopping()
+    const ours = reasonCode === REASON.USE_ANOTHER_SERVER || isTemporaryReason(reasonCode) || front.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !ours
     if (abrupt && front.flapping.disconnected(tenant, clientId, front.clock.monotonic())) {
       front.events.report('client.banned', tenant, clientId, REASON.BANNED, { reason: 'flapping' })
@@ -82,7 +83,13 @@ export class Reports {
           events.report('subscribe.acknowledged', tenant, clientId, 0, detail)
       } else if (refusal === REASON.NOT_AUTHORIZED) {
         events.report('subscribe.denied', tenant, clientId, refusal, detail)
-      } else events.report('subscribe.failed', tenant, clientId, refusal, { ...detail, reason: subscribeWord(refusal) })
+      } else {
+        const reasonCode = refusal === REASON.MESSAGE_RATE_TOO_HIGH ? REASON.QUOTA_EXCEEDED : refusal
+        events.report('subscribe.failed', tenant, clientId, reasonCode, {
+          ...detail,
+          reason: subscribeWord(reasonCode),
+        })
+      }
     }
   }
 
@@ -148,6 +155,6 @@ function subscribeWord(refusal: number): EventDetail<'subscribe.failed'>['reason
     case REASON.IMPLEMENTATION_SPECIFIC_ERROR:
       return 'unavailable'
     default:
-      return 'internal'
+      return isTemporaryReason(refusal) ? 'unavailable' : 'internal'
   }
 }

@@ -1,10 +1,13 @@
 import { assert } from '../../base/assert.ts'
-import type { Message } from '../../base/message.ts'
+import { BrokerError, ERRORS, isTemporary } from '../../base/errors.ts'
+import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import type { Rate } from '../../plugin/index.ts'
+import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import { REASON } from '../codec/index.ts'
+import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 
 /** A page: small enough that reading it holds nobody up. */
@@ -14,10 +17,22 @@ const PAGE_BYTES = 128 * 1024
 const QUEUED_MAX = 128
 /** Topics of live messages that are remembered while a stream runs. */
 const LIVE_TOPICS_MAX = 10_000
+/** How long a read or write is retried after temporary failures before the connection is closed. */
+const RETRY_MS_MAX = 10_000
 
 interface Job {
   filter: string
   options: SubscriptionOptions
+}
+
+/** A retained message to be written to a persistent session's queue. */
+interface QueueWrite {
+  message: Message
+  qos: QoS
+  ids: readonly number[]
+  job: Job
+  /** End of the retries, on the monotonic clock. */
+  untilMs: number
 }
 
 interface Queued {
@@ -31,6 +46,9 @@ interface Queued {
  *
  * A persistent session's subscription stays marked pending until all was sent: where the connection ends before, the next
  * one begins anew.
+ *
+ * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried while live
+ * messages keep flowing. If the failure lasts, the connection is closed, and the next one gets the retained messages.
  */
 export class RetainedStream {
   readonly #connection: Connection
@@ -45,6 +63,8 @@ export class RetainedStream {
   /** Filters of a persistent session that are to be sent what is retained: marked pending until then. */
   readonly #owed = new Set<string>()
   #expected = 0
+  /** Failed queue writes that wait for their retry. */
+  #retrying = 0
   #running = false
   #stopped = false
   #wake: (() => void) | null = null
@@ -145,15 +165,34 @@ export class RetainedStream {
       try {
         await this.#stream({ filter, options })
       } catch (error) {
-        this.#owed.delete(filter)
-        const { front, tenant, clientId } = this.#connection
-        const message = error instanceof Error ? error.message : String(error)
-        front.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
+        this.#failed(filter, error)
       }
       if (this.#stopped) return
     }
     this.#running = false
     this.#idle()
+  }
+
+  #failed(filter: string, error: unknown): void {
+    const { front, control, tenant, clientId } = this.#connection
+    const message = error instanceof Error ? error.message : String(error)
+    front.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
+    if (isTemporary(error)) void control.leave(failureReason(error), 'Retained messages are not available now')
+    else this.#owed.delete(filter)
+  }
+
+  async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
+    const { front, tenant } = this.#connection
+    const untilMs = front.clock.monotonic() + RETRY_MS_MAX
+    while (this.#isWanted(job)) {
+      try {
+        return await front.retain.match(tenant, job.filter, request)
+      } catch (error) {
+        if (!isTemporary(error) || front.clock.monotonic() >= untilMs) throw error
+      }
+      await new Promise<void>((resolve) => void front.clock.after(RETRY_DELAY_MS, resolve))
+    }
+    return { messages: [], next: null }
   }
 
   async #stream(job: Job): Promise<void> {
@@ -164,7 +203,7 @@ export class RetainedStream {
     let after: Uint8Array | null = null
     let count = 0
     do {
-      const page = await front.retain.match(tenant, job.filter, {
+      const page = await this.#readPage(job, {
         after,
         messagesMax: Math.min(PAGE_MESSAGES, most - count),
         bytesMax: PAGE_BYTES,
@@ -213,23 +252,42 @@ export class RetainedStream {
     const qos = message.qos < job.options.qos ? message.qos : job.options.qos
     const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
     if (qos > 0 && control.persistent) {
-      if (this.#waiting.length >= QUEUED_MAX) return false
-      const queued = { name: nameOf(message) }
-      this.#waiting.push(queued)
-      control.queueRetained(message, qos, ids, (stored) => {
-        // It may come all the same, or never: the session's next connection tries again.
-        const at = stored ? -1 : this.#waiting.indexOf(queued)
-        if (at >= 0) {
-          this.#waiting.splice(at, 1)
-          this.#owed.delete(job.filter)
-        }
-        this.wake()
-        this.#idle()
-      })
+      if (this.#retrying > 0 || this.#waiting.length >= QUEUED_MAX) return false
+      this.#enqueue({ message, qos, ids, job, untilMs: connection.front.clock.monotonic() + RETRY_MS_MAX })
       return true
     }
     if (output.waitingBytes > connection.outputBytesMax / 4) return false
     return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
+  }
+
+  #enqueue(write: QueueWrite): void {
+    const { message, qos, ids, job } = write
+    const queued = { name: nameOf(message) }
+    this.#waiting.push(queued)
+    this.#connection.control.queueRetained(message, qos, ids, (error, stored) => {
+      const at = stored ? -1 : this.#waiting.indexOf(queued)
+      if (at >= 0) this.#waiting.splice(at, 1)
+      if (error !== null) this.#enqueueFailed(write, error)
+      // The queue is full: the filter stays marked pending, and the session's next connection tries again.
+      else if (at >= 0) this.#owed.delete(job.filter)
+      this.wake()
+      this.#idle()
+    })
+  }
+
+  /** Retries only a write that was certainly not applied. Any other could deliver a QoS 2 message twice. */
+  #enqueueFailed(write: QueueWrite, error: Error): void {
+    if (!this.#isWanted(write.job)) return
+    const { clock } = this.#connection.front
+    const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
+    if (!isUnapplied || clock.monotonic() >= write.untilMs) return this.#failed(write.job.filter, error)
+    this.#retrying++
+    clock.after(RETRY_DELAY_MS, () => {
+      this.#retrying--
+      if (this.#isWanted(write.job) && !this.#isOld(write.message)) return this.#enqueue(write)
+      this.wake()
+      this.#idle()
+    })
   }
 
   #room(): Promise<void> {
@@ -247,7 +305,7 @@ export class RetainedStream {
   }
 
   #idle(): void {
-    if (this.#running || this.#expected > 0 || this.#waiting.length > 0 || this.#stopped) return
+    if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
     this.#connection.streaming = false
     this.#live.clear()
     if (this.#owed.size === 0) return

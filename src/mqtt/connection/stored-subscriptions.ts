@@ -1,9 +1,10 @@
 import { type Inbox, type InboxHead, NO_CONNECTION, type Owner } from '../../inbox/index.ts'
 import type { QuotaBook, SettingsSource } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
+import { failureReason } from '../session/refusals.ts'
 import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
 import type { SessionRoutes } from './session-routes.ts'
-import { claimPersistent, refusalOf } from './subscriptions.ts'
+import { claimPersistent } from './subscriptions.ts'
 
 export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
 
@@ -37,10 +38,12 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
+      // A subscription that existed before stays in the list, marked pending: the next connection restores its route.
+      if (outcome === 'replaced') return failureReason(error)
       // It stays in the list only where the client has come back: then its connection makes the route.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
-      return refusalOf(error)
+      return failureReason(error)
     }
   }
 

@@ -26,13 +26,6 @@ export interface Subscriptions {
   settled(): Promise<void>
 }
 
-/** The reason code of a failure, for SUBACK. */
-export function refusalOf(error: unknown): number {
-  const code = error instanceof Error && 'reasonCode' in error ? error.reasonCode : 0x80
-  // MQTT 5.0 3.9.3 knows these of ours; anything else is an unspecified error.
-  return code === 0x83 || code === 0x87 || code === 0x97 ? code : 0x80
-}
-
 /** Takes the room for one more subscription of a persistent session; false where its tenant has none. */
 export function claimPersistent({ totals }: TenantUse, filter: string): boolean {
   const { persistentSubscriptions, sharedSubscriptions } = totals

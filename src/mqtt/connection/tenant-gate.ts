@@ -68,7 +68,7 @@ export function subscribeInTurn(
 }
 
 function refused(request: FilterRequest): FilterOutcome {
-  return { request, refusal: request.refusal || REASON.QUOTA_EXCEEDED, fresh: false }
+  return { request, refusal: request.refusal || REASON.MESSAGE_RATE_TOO_HIGH, fresh: false }
 }
 
 /** MQTT knows no refusal for it that a client could act on: it waits as long as it takes. */

@@ -3,11 +3,12 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
+import { failureReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import { Silence } from './silence.ts'
-import { refusalOf, type Subscribed, type Subscriptions } from './subscriptions.ts'
+import type { Subscribed, Subscriptions } from './subscriptions.ts'
 
 /** Subscriptions that end with the connection: in the node's local table, behind one route a filter. */
 export class TransientSubscriptions implements Subscriptions {
@@ -73,7 +74,7 @@ export class TransientSubscriptions implements Subscriptions {
     } catch (error) {
       // A refused filter is no subscription, also where its route comes late.
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
-      return { request, refusal: refusalOf(error), fresh }
+      return { request, refusal: failureReason(error), fresh }
     }
   }
 

@@ -1,8 +1,10 @@
+import { BrokerError } from '../../base/errors.ts'
 import type { Roster } from '../../base/roster.ts'
 import { isShared } from '../../base/topic.ts'
 import type { Feed, FeedEntry, InboxKey } from '../../inbox/index.ts'
-import type { Identity, Permissions } from '../../plugin/index.ts'
+import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
+import { isTemporaryReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 import type { FrontEnd } from './front-end.ts'
 import type { Subscribed } from './subscriptions.ts'
@@ -78,13 +80,17 @@ export function withdrawSince(generation: number, connection: Connection): void 
 }
 
 function giveBack(connection: Connection, permissions: Permissions): void {
-  const denied = deniedOf(permissions, connection.withdrawn)
-  const allowed = connection.withdrawn.filter((each) => !denied.includes(each))
+  const allowed = connection.withdrawn.filter(
+    ({ filter, options }) => permissions.all || permissions.subscribe(filter, options.qos) === true,
+  )
   if (allowed.length === 0) return
-  connection.withdrawn = denied
+  connection.withdrawn = connection.withdrawn.filter((each) => !allowed.includes(each))
   // Retained messages that came meanwhile are not sent.
   const requests = allowed.map((each) => ({ ...each, retainHandling: 2, refusal: 0 }))
-  void connection.control.subscriptions!.subscribe(requests)
+  void connection.control.subscriptions!.subscribe(requests).then((outcomes) => {
+    const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
+    if (failed !== undefined) void connection.control.leave(failed.refusal, 'A subscription could not be restored')
+  })
 }
 
 /** The client itself has asked for these filters, or for them no more: it has been told how it stands. */
@@ -110,7 +116,15 @@ export function deniedShares<Known extends Subscribed>(
 /** Those that may not be any more, as far as the rules at hand say. */
 function deniedOf<Known extends Subscribed>(permissions: Permissions, subscriptions: readonly Known[]): Known[] {
   if (permissions.all || permissions.atHand !== true) return []
-  return subscriptions.filter(({ filter, options }) => permissions.subscribe(filter, options.qos) !== true)
+  return subscriptions.filter(({ filter, options }) => {
+    const decision = permissions.subscribe(filter, options.qos)
+    return decision !== true && !isUndecided(decision)
+  })
+}
+
+/** The authorizer failed, so the filter is neither allowed nor denied. */
+function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): boolean {
+  return typeof decision === 'number' && isTemporaryReason(decision)
 }
 
 /**
@@ -140,7 +154,7 @@ export function reportDenied(
 
 /**
  * The session was another user's and has subscriptions that this one may not have: whoever names its client id must not read
- * what waits there. In doubt it is not resumed.
+ * what waits there. Rejects if the authorizer is unavailable, because the session must be neither resumed nor deleted then.
  */
 export async function isForeign(front: FrontEnd, key: InboxKey, { user, permissions }: Identity): Promise<boolean> {
   if (permissions.all) return false
@@ -148,5 +162,12 @@ export async function isForeign(front: FrontEnd, key: InboxKey, { user, permissi
   if (head === null || head.user === user) return false
   const subscriptions = await front.inbox.subscriptions(key)
   const answers = subscriptions.map(({ filter, options }) => permissions.subscribe(filter, options.qos))
-  return (await Promise.all(answers)).some((answer) => answer !== true)
+  const decisions = await Promise.all(answers)
+  if (decisions.some(isUndecided)) {
+    throw new BrokerError(
+      'UNAVAILABLE',
+      'Cannot check the subscriptions of the session: authorization is not available',
+    )
+  }
+  return decisions.some((decision) => decision !== true)
 }

@@ -11,6 +11,7 @@ import {
 } from '../codec/index.ts'
 import type { Attachment, Effect, FilterOutcome, Input, Refusal } from './effects.ts'
 import { type Agreement, allowedExpiry, connack, keepAliveTimeoutMs, negotiate } from './negotiate.ts'
+import { subackReason } from './refusals.ts'
 import { getsRetained, judgeSubscribe } from './subscriptions.ts'
 import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './words.ts'
 
@@ -178,9 +179,16 @@ export class Session {
 
   #onSubscribed(packetId: number, outcomes: readonly FilterOutcome[]): void {
     if (this.state !== 'open') return
-    const reasonCodes = outcomes.map(({ request, refusal }) => (refusal === 0 ? request.options.qos : refusal))
     // An operator's has no packet, and no answer.
-    if (packetId > 0) this.#emit({ type: 'send', packet: { type: 'suback', packetId, reasonCodes, properties: {} } })
+    if (packetId > 0) {
+      const reasonCodes: number[] = []
+      for (const { request, refusal } of outcomes) {
+        const code = refusal === 0 ? request.options.qos : subackReason(refusal, this.agreement!.version)
+        if (code === null) return this.#end(refusal, 'Cannot subscribe now: reconnect and try again')
+        reasonCodes.push(code)
+      }
+      this.#emit({ type: 'send', packet: { type: 'suback', packetId, reasonCodes, properties: {} } })
+    }
     for (const { request, refusal, fresh } of outcomes) {
       if (refusal !== 0 || !getsRetained(request, fresh)) continue
       this.#emit({ type: 'retained', filter: request.filter, options: request.options })

@@ -3,6 +3,7 @@ import type { SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
 import { isReasonAllowed, PACKET, REASON, type Subscribe, type Subscription } from '../codec/index.ts'
 import type { FilterRequest } from './effects.ts'
 import type { Agreement } from './negotiate.ts'
+import { isTemporaryReason } from './refusals.ts'
 
 /**
  * Judges each filter of a SUBSCRIBE by the tenant's settings and by what the client may do. A bridge gets nothing back that
@@ -65,7 +66,8 @@ function judge(
   }
   if (!fits(filter, settings)) return REASON.TOPIC_FILTER_INVALID
   if (typeof allowed === 'number') {
-    return isReasonAllowed(PACKET.SUBACK, allowed, true) ? allowed : REASON.UNSPECIFIED_ERROR
+    const isValid = isTemporaryReason(allowed) || isReasonAllowed(PACKET.SUBACK, allowed, true)
+    return isValid ? allowed : REASON.UNSPECIFIED_ERROR
   }
   return allowed ? 0 : REASON.NOT_AUTHORIZED
 }

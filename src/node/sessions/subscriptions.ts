@@ -40,6 +40,10 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
   128: 'UNAVAILABLE',
   131: 'UNAVAILABLE',
   135: 'NOT_AUTHORIZED',
+  136: 'UNAVAILABLE',
+  137: 'UNAVAILABLE',
+  139: 'CLOSED',
+  142: 'CONFLICT',
   151: 'QUOTA_EXCEEDED',
 }
 

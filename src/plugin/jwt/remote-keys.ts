@@ -2,6 +2,7 @@ import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { UselessAnswer } from '../plugin-guard.ts'
 import { type Key, KeySet, type KeySource } from './keys.ts'
 import { GONE_MS, type Signers } from './signers.ts'
 
@@ -29,6 +30,7 @@ export class RemoteKeys implements KeySource {
   readonly #options: RemoteKeysOptions
   #keys: KeySet | null = null
   #fetchedMs = 0
+  #lastFetchFailed = false
   #triedMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
   fetchesTotal = 0
@@ -62,7 +64,12 @@ export class RemoteKeys implements KeySource {
     const known = await this.#keys.keysFor(header)
     if (known.length > 0) return known
     await this.#fetch()
-    return this.#keys.keysFor(header)
+    const fetched = await this.#keys.keysFor(header)
+    // The key may be a new one that could not be fetched. This error does not open the circuit breaker for other clients.
+    if (fetched.length === 0 && this.#lastFetchFailed) {
+      throw new UselessAnswer('Cannot check a token: its key is unknown, and the key set cannot be fetched')
+    }
+    return fetched
   }
 
   /** Also where no client comes: those that are connected may have come with a key that is gone. */
@@ -91,9 +98,11 @@ export class RemoteKeys implements KeySource {
     try {
       this.#keys = new KeySet(JSON.parse(await this.#options.fetch()) as JSONWebKeySet, true)
       this.#fetchedMs = clock.monotonic()
+      this.#lastFetchFailed = false
       this.#options.signers.look(this.#keys.keys)
     } catch (error) {
       this.failuresTotal++
+      this.#lastFetchFailed = true
       const problem = error instanceof Error ? error.message : String(error)
       logger.warn({ problem, old: this.#keys !== null }, 'Cannot fetch the keys of tokens; it will be tried again')
     }

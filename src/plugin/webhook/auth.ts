@@ -4,7 +4,15 @@ import type { Clock } from '../../base/clock.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { AuthPlugin, AuthRequest, AuthResult, Identity, Permissions } from '../contract.ts'
+import type {
+  AuthPlugin,
+  AuthRequest,
+  AuthResult,
+  Identity,
+  Permissions,
+  PublishDecision,
+  SubscribeDecision,
+} from '../contract.ts'
 import { ExpiringMap } from '../expiring-map.ts'
 import { HttpClient } from '../http/client.ts'
 import { type GuardOptions, PluginGuard, UselessAnswer } from '../plugin-guard.ts'
@@ -113,19 +121,23 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     return {
       all: false,
       publish: (topic, qos, retain) => ask('publish', topic, qos, retain),
-      subscribe: (filter, qos) => ask('subscribe', filter, qos, false),
+      subscribe: (filter, qos) => {
+        const decision = ask('subscribe', filter, qos, false)
+        return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
+      },
       // Whoever was allowed to subscribe may receive what comes.
       receive: () => true,
     }
   }
 
-  #check(question: Question): boolean | Promise<boolean> {
+  /** Null if the webhook gave no usable response and no earlier decision applies. */
+  #check(question: Question): PublishDecision | Promise<PublishDecision> {
     const { whenDown, allowedSeconds, deniedSeconds, rememberSeconds } = this.#options
     const text = JSON.stringify(question)
     const now = this.#clock.monotonic()
     const known = this.#checked.get(text, now)
     if (known !== undefined && now < known.freshUntilMs) return known.allowed
-    return this.#checkGuard.ask<boolean>(
+    return this.#checkGuard.ask<PublishDecision>(
       'check',
       question,
       async () => {
@@ -138,7 +150,10 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         return allowed
       },
       () => true,
-      (_failure, error) => whenDown === 'remember' && known?.allowed === true && !(error instanceof UselessAnswer),
+      (_failure, error) => {
+        const remembers = whenDown === 'remember' && !(error instanceof UselessAnswer)
+        return remembers ? (known?.allowed ?? null) : null
+      },
     )
   }
 
@@ -156,6 +171,10 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       .update(password ?? '')
       .digest('base64')
   }
+}
+
+function toSubscribeDecision(decision: PublishDecision): SubscribeDecision {
+  return decision ?? 0x88
 }
 
 /** No longer than the identity itself holds. */

@@ -1,0 +1,38 @@
+/**
+ * Decides how a failure is shown to an MQTT client.
+ *
+ * A permanent failure gets a negative acknowledgement, because a retry would fail again. A temporary failure closes the
+ * connection instead (MQTT 5: after a DISCONNECT with a retryable reason). Many client libraries ignore the code in a
+ * SUBACK or treat it as final, but all of them reconnect and repeat what was not acknowledged.
+ */
+import { BrokerError, isTemporary } from '../../base/errors.ts'
+import { REASON } from '../codec/index.ts'
+
+/** Minimum time from a request to the close for a temporary failure, so that a client without backoff cannot spin. */
+export const RETRY_DELAY_MS = 1_000
+
+const TEMPORARY_REASONS: ReadonlySet<number> = new Set([
+  REASON.SERVER_UNAVAILABLE,
+  REASON.SERVER_BUSY,
+  REASON.SERVER_SHUTTING_DOWN,
+])
+
+/** Whether the reason code reports a fault of the broker or of a backend that heals without a change to the client. */
+export function isTemporaryReason(reasonCode: number): boolean {
+  return TEMPORARY_REASONS.has(reasonCode)
+}
+
+/** The reason code for a failed request. It satisfies {@link isTemporaryReason} exactly if the error is temporary. */
+export function failureReason(error: unknown): number {
+  if (error instanceof BrokerError && (error.code === 'CLOSED' || !isTemporary(error))) return error.reasonCode
+  return REASON.SERVER_UNAVAILABLE
+}
+
+/**
+ * The code that a SUBACK carries for a refused filter, or null if the connection must be closed instead. MQTT 5 can
+ * report an exceeded subscribe rate as a quota. MQTT 3 has only 0x80, which would look permanent.
+ */
+export function subackReason(refusal: number, version: number): number | null {
+  if (refusal === REASON.MESSAGE_RATE_TOO_HIGH) return version === 5 ? REASON.QUOTA_EXCEEDED : null
+  return isTemporaryReason(refusal) || refusal === REASON.SESSION_TAKEN_OVER ? null : refusal
+}
