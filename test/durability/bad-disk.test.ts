@@ -297,7 +297,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     fillTo(path, 150)
     await expect.poll(async () => (await node.readiness()).ready, { timeout: 30_000 }).toBe(false)
     expect((await node.readiness()).text).toContain('the disk is nearly full')
-    // A queued message, a retained one, a subscription and a new session need space.
+    // Queued and retained messages are rejected. Subscriptions are accepted, because readers need them.
     expect(await publish(talker, 7, 'refused')).toBe(0x97)
     talker.send({
       cmd: 'publish',
@@ -311,7 +311,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     })
     expect((await talker.expect('puback', 8)).reasonCode).toBe(0x97)
     talker.send({ cmd: 'subscribe', messageId: 9, subscriptions: [{ topic: 'more', qos: 1 }] })
-    expect([...(await talker.expect('suback', 9)).granted]).toEqual([0x97])
+    expect([...(await talker.expect('suback', 9)).granted]).toEqual([1])
     // Acks, the queue of a session that returns, and leaving need none.
     busy.send({ cmd: 'puback', messageId: unacknowledged.messageId!, reasonCode: 0 })
     busy.send({ cmd: 'unsubscribe', messageId: 10, unsubscriptions: ['b'] })

@@ -131,7 +131,7 @@ describe('the gate', () => {
     expect(figuresOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(0)
   })
 
-  test('checks that throw, stall or answer nonsense are denials', async () => {
+  test('checks that throw, stall or answer nonsense allow nothing and count as unavailable', async () => {
     const { auth, clock } = gate({
       authenticate: () => ({
         ...ACCEPTED,
@@ -151,8 +151,8 @@ describe('the gate', () => {
     const { permissions } = result.identity
     const published = permissions.publish('t', 0, false)
     clock.advance(5_000)
-    expect(await published).toBe(false)
-    expect([await permissions.subscribe('ok', 0), permissions.subscribe('x', 0)]).toEqual([true, false])
+    expect(await published).toBeNull()
+    expect([await permissions.subscribe('ok', 0), permissions.subscribe('x', 0)]).toEqual([true, 0x88])
     expect([permissions.receive('ok'), permissions.receive('odd'), permissions.receive('x')]).toEqual([
       true,
       false,

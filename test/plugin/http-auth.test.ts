@@ -133,7 +133,8 @@ test('what is remembered does not hold against an answer, also one that cannot b
   known.check = known.connect = false
   clock.advance(60_000)
   expect([await publish(), await plugin.authenticate(authRequest(ALICE))]).toMatchObject([
-    ...[false, { result: 'refused', reasonCode: 0x88 }],
+    null,
+    { result: 'refused', reasonCode: 0x88 },
   ])
 })
 

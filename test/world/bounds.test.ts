@@ -11,6 +11,8 @@ const AFTER_CUT_MS = 5_000
 /** Implementation specific error: try again later. */
 const NOT_NOW = 0x83
 const SERVER_UNAVAILABLE = 0x88
+/** In a DISCONNECT. */
+const SERVER_BUSY = 0x89
 
 /** Each node is the last one in turn. */
 function inTurn({ machines }: BrokerWorld, seed: number) {
@@ -51,10 +53,17 @@ const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine
     },
   ],
   SUBSCRIBE: [
-    NOT_NOW,
+    SERVER_BUSY,
     async (it, at, name) => {
-      const caller = await connected(it, at, { id: name })
-      return [() => caller.subscribe(`${name}/new`)]
+      let caller = await connected(it, at, { id: name })
+      const subscribe = async () => {
+        if (caller.closed) {
+          caller = new Caller(it, at)
+          await caller.connect(name)
+        }
+        return caller.subscribe(`${name}/new`)
+      }
+      return [subscribe]
     },
   ],
   'a persistent CONNECT': [
@@ -104,6 +113,6 @@ test('the minority refuses within 5 s, however long gossip takes to suspect the 
     it.wires.silence(rpcAddress, alone.rpcAddress)
   }
   const { code, tookMs } = await it.world.resolve(caller.subscribe('new'))
-  expect(code).toBe(NOT_NOW)
+  expect(code).toBe(SERVER_BUSY)
   expect(tookMs).toBeLessThan(AFTER_CUT_MS)
 })

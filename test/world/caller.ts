@@ -7,8 +7,11 @@ export const TENANT = 'acme'
 /** Of a CONNECT whose session outlives it. */
 export const KEPT = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
 
+/** In place of a reason code: the connection was closed without a response. */
+export const CLOSED = 0x100
+
 export interface Answer {
-  /** Its reason code; of a SUBACK, the first. */
+  /** Its reason code; of a SUBACK, the first. If the connection ended instead: that of the DISCONNECT, or {@link CLOSED}. */
   code: number
   /** Of a CONNACK. */
   present: boolean
@@ -16,28 +19,34 @@ export interface Answer {
 }
 
 /**
- * One connection of version 5 that does what a test says, and acknowledges what comes. Its promises are settled while the
+ * One connection that does what a test says, and acknowledges what comes. Its promises are settled while the
  * world runs.
  */
 export class Caller {
   /** Payloads, as they came. */
   readonly got: string[] = []
   readonly line: Line
+  closed = false
+  readonly #version: 4 | 5
   readonly #it: BrokerWorld
   /** Who waits for an answer, by packet id; 0 is the CONNECT. */
   readonly #waiting = new Map<number, (answer: Omit<Answer, 'tookMs'>) => void>()
   #lastId = 0
 
-  constructor(it: BrokerWorld, machine: Machine) {
-    const parser = mqtt.parser({ protocolVersion: 5 })
+  constructor(it: BrokerWorld, machine: Machine, version: 4 | 5 = 5) {
+    this.#version = version
+    const parser = mqtt.parser({ protocolVersion: version })
     parser.on('packet', (packet) => this.#took(packet))
     parser.on('error', (error) => it.world.fail(error))
     this.#it = it
-    this.line = it.dial(machine, { leaving: (bytes) => () => void parser.parse(bytes), closed: () => {} })!
+    this.line = it.dial(machine, {
+      leaving: (bytes) => () => void parser.parse(bytes),
+      closed: () => this.#ended(CLOSED),
+    })!
   }
 
   connect(clientId: string, fields: Partial<IConnectPacket> = {}): Promise<Answer> {
-    return this.#ask({ cmd: 'connect', protocolVersion: 5, clientId, username: `${TENANT}/u`, ...fields })
+    return this.#ask({ cmd: 'connect', protocolVersion: this.#version, clientId, username: `${TENANT}/u`, ...fields })
   }
 
   subscribe(topic: string, qos: QoS = 1): Promise<Answer> {
@@ -50,7 +59,7 @@ export class Caller {
   }
 
   send(packet: Packet): void {
-    this.line.send(mqtt.generate(packet, { protocolVersion: 5 }))
+    this.line.send(mqtt.generate(packet, { protocolVersion: this.#version }))
   }
 
   #ask(packet: Packet): Promise<Answer> {
@@ -62,6 +71,12 @@ export class Caller {
     })
   }
 
+  #ended(code: number): void {
+    this.closed = true
+    for (const answer of this.#waiting.values()) answer({ code, present: false })
+    this.#waiting.clear()
+  }
+
   #took(packet: Packet): void {
     const { messageId = 0 } = packet
     const answer = (code = 0, present = false) => {
@@ -70,7 +85,9 @@ export class Caller {
     }
     switch (packet.cmd) {
       case 'connack':
-        return answer(packet.reasonCode, packet.sessionPresent)
+        return answer(packet.reasonCode ?? packet.returnCode, packet.sessionPresent)
+      case 'disconnect':
+        return this.#ended(packet.reasonCode ?? 0)
       case 'suback':
         return answer(packet.granted[0] as number)
       case 'puback':
@@ -95,7 +112,7 @@ export async function connected(
   machine: Machine,
   { id, filters = [], ...fields }: Partial<IConnectPacket> & { id: string; filters?: readonly string[] },
 ): Promise<Caller> {
-  const caller = new Caller(it, machine)
+  const caller = new Caller(it, machine, fields.protocolVersion === 4 ? 4 : 5)
   const codes = [(await it.world.resolve(caller.connect(id, fields))).code]
   for (const filter of filters) codes.push((await it.world.resolve(caller.subscribe(filter))).code)
   if (codes.some((code) => code >= 0x80)) throw new Error(`Client "${id}" is refused at ${machine.name}: ${codes}`)

@@ -99,9 +99,9 @@ describe("a persistent session's subscriptions", () => {
 
   test('that get no route are taken back from the list, and refused', async () => {
     const harness = await new Harness().start()
-    harness.inbox.joinError = new BrokerError('NO_QUORUM', 'no')
+    harness.inbox.joinError = new BrokerError('QUOTA_EXCEEDED', 'no')
     const client = await harness.connect({ clientId: 'p', ...KEPT })
-    expect(await client.subscribe('$share/g/a', 1)).toBe(0x83)
+    expect(await client.subscribe('$share/g/a', 1)).toBe(0x97)
     expect([...harness.inbox.sessions.get('default/p')!.subscriptions.keys()]).toEqual([])
     expect(client.closed).toBe(false)
   })
@@ -271,7 +271,7 @@ describe('feeds', () => {
     ['taken-over', 0x8e],
     ['removed', 0x98],
     ['expired', 0x98],
-    ['closed', 0x98],
+    ['closed', 0x8b],
   ] as const)('that are lost (%s) end the connection', async (reason, code) => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'p', ...KEPT })

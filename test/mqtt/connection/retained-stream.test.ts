@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
 import type { FeedEntry, Insert } from '../../../src/inbox/index.ts'
 import { messageOf } from '../session/values.ts'
 import { type Client, Harness, type HarnessOptions } from './harness.ts'
@@ -247,11 +248,11 @@ describe('retained messages of a new subscription', () => {
 
   test('that cannot be read are an event, and the next subscription is served', async () => {
     const harness = await setup(2)
-    harness.retain.matchError = new Error('no quorum')
+    harness.retain.matchError = new BrokerError('INVALID_ARGUMENT', 'bad filter')
     const client = await harness.connect()
     await subscribe(client, 'r/#')
     await harness.until(() => harness.eventsOf('retain.failed').length === 1)
-    expect(harness.events.at(-1)!.detail).toMatchObject({ topic: 'r/#', message: 'no quorum' })
+    expect(harness.events.at(-1)!.detail).toMatchObject({ topic: 'r/#', message: 'bad filter' })
     harness.retain.matchError = null
     await subscribe(client, 'r/1')
     await harness.settle()
