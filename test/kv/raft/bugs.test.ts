@@ -140,7 +140,8 @@ describe('a planted bug is caught', () => {
   test.each(Object.entries(BUGS))('%s', (name, bug) => {
     const undo = bug()
     try {
-      expect(firstViolation(WEATHER[name] ?? 0)).toBeInstanceOf(Error)
+      // A TypeError from an outdated plant must not count as catching the bug.
+      expect(String(firstViolation(WEATHER[name] ?? 0))).toMatch(/^(Violation|InvariantError): /)
     } finally {
       undo()
     }

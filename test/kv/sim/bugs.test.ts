@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { RangeLog } from '../../../src/kv/store/range-log.ts'
 import { BUGS, type Bug } from './bugs.ts'
 import { type RunOptions, run } from './run.ts'
 
@@ -20,7 +21,11 @@ describe('a planted bug is caught, and without it the same seed is clean', () =>
   test(
     'reads that any replica answers, whatever it knows',
     async () => {
-      const seed = await firstCaught({ plant: () => () => {}, where: { staleReads: true, voters: 3 } })
+      const seed = await firstCaught({
+        plant: () => () => {},
+        breaks: /^Violation: Linearizability/,
+        where: { staleReads: true, voters: 3 },
+      })
       expect(seed).not.toBeNull()
       await run(seed!, { voters: 3 })
     },
@@ -28,10 +33,21 @@ describe('a planted bug is caught, and without it the same seed is clean', () =>
   )
 })
 
-async function firstCaught({ plant, where }: Bug): Promise<number | null> {
+test('an error from a broken plant does not count as catching the bug', async () => {
+  const { breaks } = BUGS['a vote is not written']!
+  const plant = () => {
+    const spy = vi.spyOn(RangeLog.prototype, 'append').mockImplementation(() => {
+      throw new TypeError('append is not a function')
+    })
+    return () => spy.mockRestore()
+  }
+  expect(await firstCaught({ plant, breaks })).toBeNull()
+})
+
+async function firstCaught({ plant, breaks, where }: Bug): Promise<number | null> {
   const undo = plant()
   try {
-    for (let seed = 1; seed <= TRIES_MAX; seed++) if ((await failure(seed, where)) !== null) return seed
+    for (let seed = 1; seed <= TRIES_MAX; seed++) if (breaks.test(String(await failure(seed, where)))) return seed
     return null
   } finally {
     undo()

@@ -18,6 +18,8 @@ import type { RunOptions } from './run.ts'
 /** A mistake in the store that ships. `plant` makes it; what that returns takes it back. */
 export interface Bug {
   plant(): () => void
+  /** The failure that the bug must cause. Any other error, such as a TypeError from an outdated plant, does not count. */
+  breaks: RegExp
   /** Where it is most often seen; else anywhere. */
   where?: RunOptions
 }
@@ -55,6 +57,7 @@ const MANY_CHANGES: RunOptions = {
  */
 export const BUGS: Record<string, Bug> = {
   'a vote is not written': {
+    breaks: /^Violation: A vote outlives its voter/,
     plant: () => {
       const { append } = RangeLog.prototype
       return replace(
@@ -66,9 +69,16 @@ export const BUGS: Record<string, Bug> = {
       )
     },
   },
-  'a vote is given before it is on disk': { plant: () => atOnce('vote-answer') },
-  'appends are answered before they are on disk': { plant: () => atOnce('append-answer') },
+  'a vote is given before it is on disk': {
+    breaks: /^Violation: A vote outlives its voter/,
+    plant: () => atOnce('vote-answer'),
+  },
+  'appends are answered before they are on disk': {
+    breaks: /^Violation: Durable before it is answered/,
+    plant: () => atOnce('append-answer'),
+  },
   'batches are not synced': {
+    breaks: /^Violation: (Leader completeness|Linearizability)/,
     plant: () => {
       const { write } = SimulatedEngine.prototype
       return replace(SimulatedEngine.prototype, 'write', function (this: SimulatedEngine, batch: Batch) {
@@ -78,6 +88,7 @@ export const BUGS: Record<string, Bug> = {
     where: { voters: 3, meanMs: { crash: 1_000, 'power loss': 3_000 } },
   },
   'one of a group is a majority': {
+    breaks: /^Violation: Committed is durable/,
     plant: () =>
       replace(Quorum.prototype, 'agreed', function (this: Quorum, numberOf: (id: number) => number) {
         return Math.max(...[1, 2, 3, 4, 5, 6, 7].map(numberOf))
@@ -85,6 +96,7 @@ export const BUGS: Record<string, Bug> = {
     where: { voters: 3 },
   },
   'a follower applies what nobody has committed': {
+    breaks: /^Violation: No leader has committed/,
     plant: () => {
       const { extend } = RaftLog.prototype
       return replace(RaftLog.prototype, 'extend', function (this: RaftLog, previous: number, entries: Entry[]) {
@@ -96,6 +108,7 @@ export const BUGS: Record<string, Bug> = {
     where: { voters: 3 },
   },
   'a leader reads without asking a majority': {
+    breaks: /^Violation: Linearizability/,
     plant: () => {
       const { read } = RangeHost.prototype
       type Host = RangeHost<never, unknown, never, unknown, unknown>
@@ -110,6 +123,7 @@ export const BUGS: Record<string, Bug> = {
     },
   },
   'the applied index goes apart from its data': {
+    breaks: /^Violation: Linearizability/,
     plant: () => {
       const { write } = SimulatedEngine.prototype
       return replace(SimulatedEngine.prototype, 'write', function (this: SimulatedEngine, { writes, sync }: Batch) {
@@ -122,6 +136,7 @@ export const BUGS: Record<string, Bug> = {
     where: { stores: 3, voters: 1, clients: 4, delayMsMax: 2, meanMs: { crash: 500, 'slow disk': 400 } },
   },
   'a snapshot comes without the marks of streams': {
+    breaks: /^Violation: State machine safety/,
     plant: () => {
       const { next } = SnapshotReceiver.prototype
       return replace(SnapshotReceiver.prototype, 'next', function (this: SnapshotReceiver, nowMs: number) {
@@ -136,10 +151,12 @@ export const BUGS: Record<string, Bug> = {
     where: MANY_CHANGES,
   },
   'a split does not copy the marks of streams': {
+    breaks: /^Violation: (Linearizability|Timed work)/,
     plant: () => replace(Streams.prototype, 'copyTo', () => {}),
     where: MANY_SPLITS,
   },
   'a repetition is applied again': {
+    breaks: /^Violation: Linearizability/,
     plant: () => {
       const { admit } = Streams.prototype
       return replace(Streams.prototype, 'admit', function (this: Streams, run: Run, ...rest: [number, never[]]) {
@@ -150,6 +167,7 @@ export const BUGS: Record<string, Bug> = {
     where: { clientDatagrams: true, duplicatePercent: 8 },
   },
   'the number of a replica is used again': {
+    breaks: /^Violation: Replica ids are never used twice/,
     plant: () => {
       const { configured } = Group.prototype
       return replace(Group.prototype, 'configured', function (this: Group, config: ConfState) {
@@ -161,10 +179,12 @@ export const BUGS: Record<string, Bug> = {
     where: MANY_CHANGES,
   },
   'a replica that was removed stays': {
+    breaks: /^Violation: All replicas become the same/,
     plant: () => replace(Service.prototype, 'remove', () => {}),
     where: MANY_CHANGES,
   },
   'a log is cut off before what has landed': {
+    breaks: /^InvariantError: The log has no entries/,
     plant: () =>
       replace(Group.prototype, 'neededFrom', function (this: Group) {
         return this.log.lastIndex()

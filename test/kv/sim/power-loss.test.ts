@@ -3,6 +3,7 @@ import { BUGS } from './bugs.ts'
 import { oneOf, planOf } from './plan.ts'
 import { converge, progress, watched } from './run.ts'
 import { StoreWorld } from './store-world.ts'
+import { Violation } from './violation.ts'
 
 /** ROUNDS says how many: each is an outage, in the midst of writes. */
 const ROUNDS = Number(process.env.ROUNDS ?? 6)
@@ -50,7 +51,7 @@ test(
   async () => {
     const undo = BUGS['batches are not synced']!.plant()
     try {
-      await expect(outages('all stores', 6)).rejects.toThrow()
+      await expect(outages('all stores', 6)).rejects.toThrow(Violation)
     } finally {
       undo()
     }
