@@ -1,6 +1,6 @@
 import type { Overtaken, Way } from '../durability/checker.ts'
 import type { Logbook } from './logbook.ts'
-import { describeDeed } from './plan.ts'
+import { type Deed, describeDeed } from './plan.ts'
 
 /** A CONNECT waits so long for what its client published on another node, and no longer: src/mqtt/registry. */
 const WAIT_MS = 1_500
@@ -8,16 +8,30 @@ const WAIT_MS = 1_500
 const BLIND_MS = 5_000
 
 /**
- * Whether a subscriber without a session may see it, or anybody of a message that was refused. Within one node never. Where the publisher has moved, only if the new
- * node has waited as long as it does, or could not know of the old connection.
+ * Whether docs/guarantees.md allows this reordering, for a clean subscriber or for a refused message. The publisher must have
+ * moved to another node, and one of two things must hold:
+ * - its CONNECT waited the full 1.5 s for the old node's messages; or
+ * - a fault around the time of the CONNECT cut the old node off from another node, or stopped the subscriber's node.
  */
-export function mayOvertake({ late, later }: Overtaken, logbook: Logbook): boolean {
-  // What was sent twice may have come by either node.
+export function mayOvertake({ late, later, delivery }: Overtaken, logbook: Logbook): boolean {
+  // A message that was sent twice may have arrived through either node.
   return (later.ways ?? []).some((to) => {
-    if (!late.ways?.some(({ node }) => node !== to.node)) return false
+    const oldNodes = (late.ways ?? []).map(({ node }) => node).filter((node) => node !== to.node)
+    if (oldNodes.length === 0) return false
     if (to.acceptedMs - to.dialledMs >= WAIT_MS) return true
-    return logbook.between(to.dialledMs - BLIND_MS, to.acceptedMs).some(({ deed }) => deed.kind !== 'slow')
+    return logbook
+      .between(to.dialledMs - BLIND_MS, to.acceptedMs)
+      .some(({ deed }) => oldNodes.some((node) => delays(deed, node, delivery.node)))
   })
+}
+
+/** Whether the fault can both hide the old connection from the new node and hold back the messages of `oldNode`. */
+function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined): boolean {
+  const name = (index: number) => `n${index + 1}`
+  if (deed.kind === 'slow') return false
+  if (deed.kind === 'cut') return deed.ways.some(({ from, to }) => name(from) === oldNode || name(to) === oldNode)
+  const stopped = deed.nodes.map(name)
+  return stopped.includes(oldNode) || (deed.kind === 'stop' && stopped.some((node) => node === subscriberNode))
 }
 
 /** Where a message went that came too late, and the one that overtook it, and what was wrong meanwhile. */
