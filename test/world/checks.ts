@@ -1,11 +1,15 @@
 import type { Device, Subscription } from './device.ts'
 import type { Faults } from './faults.ts'
 import { GROUP, type Ledger, matches, type Publish } from './ledger.ts'
+import type { Link } from './link.ts'
 import { MEET_MS } from './ownership.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** What is on its way within the cluster arrives within this, while nothing is wrong. */
 const SPREAD_MS = 2_000
+const MEMBER_DIED = "group message lost with a clean member's node"
+/** This exception is inferred from times rather than observed for each message, so a run may use it only this often. */
+const MEMBER_DIED_MAX = 20
 
 /** The nine promises of MQTT over all clients, as far as a single packet does not show them. */
 export class Checks {
@@ -13,6 +17,8 @@ export class Checks {
   readonly #ledger: Ledger
   readonly #faults: Faults
   readonly #devices: readonly Device[]
+  /** Lost messages, with the exception in docs/guarantees.md that covers each. */
+  readonly #excused = new Map<Publish, string>()
 
   constructor(it: BrokerWorld, ledger: Ledger, faults: Faults, devices: readonly Device[]) {
     this.#it = it
@@ -25,6 +31,7 @@ export class Checks {
 
   /** What somebody should have by now, and has not; null: nothing. */
   missing(): string | null {
+    this.#excused.clear()
     for (const device of this.#devices) {
       const { overdue } = device.session
       if (overdue !== undefined) return `M5: ${device.name} has something older than message ${overdue.number}`
@@ -58,7 +65,14 @@ export class Checks {
       if (publish.outcome !== 'accepted' || !matches(subscription.filter, publish.topic)) continue
       if (publish.sentMs <= subscription.sinceMs) continue
       if (device.session.seen.has(publish.number)) continue
-      if (!device.persistent && (this.#mayMiss(publish, device) || this.#mayBeRepetition(publish))) continue
+      if (!device.persistent && this.#mayMiss(publish, device)) {
+        this.#excuse(publish, 'message for a clean subscriber lost between nodes')
+        continue
+      }
+      if (!device.persistent && this.#mayBeRepetition(publish)) {
+        this.#excuse(publish, 'retransmitted QoS 2 message not sent to a clean subscriber')
+        continue
+      }
       return `M1: message ${publish.number} of ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, is not at ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
     }
     return null
@@ -90,41 +104,48 @@ export class Checks {
     return this.#devices.some(({ name, persistent }) => name === publisher && persistent)
   }
 
-  /** M7: each message is at one member. */
+  /** M7: each message reaches a member of the group. */
   #missingOfGroups(): string | null {
-    const members = this.#devices.filter(({ filters }) => filters.includes(GROUP))
-    const stable = members.filter(({ persistent }) => persistent)
+    const stable = this.#devices.filter(({ filters, persistent }) => persistent && filters.includes(GROUP))
     if (stable.length === 0) return null
     const sinceMs = Math.min(
       ...stable.map(({ subscriptions }) => subscriptions.find(({ filter }) => filter === GROUP)!.sinceMs),
     )
     const { tenant } = stable[0]!
+    const links = this.#devices
+      .filter((device) => device.tenant === tenant)
+      .flatMap(({ links }) => links.filter(({ memberships }) => memberships.length > 0))
+    const persistent = new Set(links.map(({ device }) => device).filter((device) => device.persistent))
+    const clean = links.filter(({ device }) => !device.persistent)
     for (const publish of this.#ledger.publishes) {
       if (publish.tenant !== tenant || publish.qos === 0 || publish.outcome !== 'accepted') continue
-      if (this.#mayEndWithMember(publish)) continue
       if (!matches('s/+', publish.topic) || publish.sentMs <= sinceMs) continue
-      const has = this.#devices.some(
-        ({ id, tenant: of, sessions }) =>
-          of === tenant && id.startsWith('g') && sessions.some(({ seen }) => seen.has(publish.number)),
-      )
-      if (!has) return `M7: no member of the group has message ${publish.number}, by ${[...publish.nodes]}`
+      const sentTo = clean.filter(({ groupDeliveries }) => groupDeliveries.has(publish))
+      const members = [...persistent, ...sentTo.map(({ device }) => device)]
+      if (members.some(({ sessions }) => sessions.some(({ seen }) => seen.has(publish.number)))) continue
+      // A message that was sent at QoS 0, or begun at QoS 2 [MQTT-4.8.2-5], goes to no other member.
+      if (sentTo.some(({ groupDeliveries }) => groupDeliveries.get(publish) !== 1)) {
+        this.#excuse(publish, 'group message sent to a clean member at QoS 0 or 2')
+      } else if (clean.some((link) => this.#diedWithMember(publish, link))) this.#excuse(publish, MEMBER_DIED)
+      else return `M7: no member of the group has message ${publish.number}, by ${[...publish.nodes]}`
     }
     return null
   }
 
-  /**
-   * Whether a member without a session may have had it, and nobody else gets it: at QoS 0; at QoS 2, which is for one
-   * member alone once it was begun [MQTT-4.8.2-5]; or because the member's node died with it. A client that was lost
-   * without a word is a member for long.
-   */
-  #mayEndWithMember({ tenant, qos, sentMs, answeredMs }: Publish): boolean {
-    return this.#devices.some(({ tenant: of, persistent, asked }) => {
-      if (of !== tenant || persistent) return false
-      return asked.some((subscription) => {
-        if (subscription.filter !== GROUP || subscription.atMs > answeredMs) return false
-        return Math.min(qos, subscription.qos) !== 1 || this.#faults.diedSince(sentMs)
-      })
+  /** Whether the connection was a member while the message was in flight, and its node died before it could pass it on. */
+  #diedWithMember({ sentMs }: Publish, link: Link): boolean {
+    const { machine, memberships, brokerClosedMs, connectedMs } = link
+    const diedMs = this.#it.partings.firstDeathMs(machine, connectedMs)
+    return memberships.some(({ fromMs, untilMs }) => {
+      const leftMs = Math.min(untilMs, brokerClosedMs)
+      if (diedMs < Math.max(sentMs, fromMs) || leftMs < sentMs) return false
+      const reachedMs = this.#it.machines.map((other) => this.#faults.reachedMs(machine, other, leftMs, diedMs))
+      return diedMs < Math.max(...reachedMs) + SPREAD_MS
     })
+  }
+
+  #excuse(publish: Publish, exception: string): void {
+    this.#excused.set(publish, exception)
   }
 
   /** M6: a connection that ended without a goodbye is told of. */
@@ -153,15 +174,15 @@ export class Checks {
 
   /** What nobody may have, when nothing is missing any more. */
   tooMuch(): void {
+    for (const exception of this.#excused.values()) this.#it.count(`excused: ${exception}`)
+    const lost = [...this.#excused.values()].filter((exception) => exception === MEMBER_DIED).length
+    if (lost > MEMBER_DIED_MAX) this.#ledger.fail(`M7: ${lost} messages were lost with the nodes of clean members`)
     for (const device of this.#devices) {
       for (const [link, { publish }] of device.wills) {
         const seen = this.#watchers(publish).filter(({ session }) => session.seen.has(publish.number))
         if (seen.length === 0) continue
         this.#it.count('wills')
-        const goodbye = link.ended === 'disconnect' && !link.overtaken && link.ownsSinceMs !== null
-        if (goodbye && !this.#faults.troubled(link.connectedMs, link.endedMs + SPREAD_MS)) {
-          device.fail(`M6: will ${publish.number} of ${link.name}, which said goodbye, was published`)
-        }
+        if (link.withdrewWill) this.#checkWithdrawnWill(link, publish)
         if (link.state === 'open')
           device.fail(`M6: will ${publish.number} of ${link.name}, which is there, was published`)
         const lacks = this.#watchers(publish).find((watcher) => !seen.includes(watcher))
@@ -169,6 +190,17 @@ export class Checks {
           device.fail(`M6: will ${publish.number} of ${link.name} is at ${seen[0]!.name}, not at ${lacks.name}`)
       }
     }
+  }
+
+  /** M6: the will was published although its client sent DISCONNECT. */
+  #checkWithdrawnWill(link: Link, { number }: Publish): void {
+    const { endedMs, lastArrivalMs, brokerClosedMs, machine, connectedMs } = link
+    const diedMs = this.#it.partings.firstDeathMs(machine, connectedMs)
+    if (brokerClosedMs < lastArrivalMs) this.#it.count('excused: will after a DISCONNECT that arrived too late')
+    else if (diedMs < brokerClosedMs) this.#it.count('excused: will after DISCONNECT, node died before it closed')
+    else if (link.incarnationEnded && this.#faults.lacksQuorum(endedMs, brokerClosedMs)) {
+      this.#it.count('excused: will after DISCONNECT, node had no quorum')
+    } else link.device.fail(`M6: will ${number} of ${link.name} was published after its DISCONNECT`)
   }
 
   /** M5: a new subscriber finds something on each topic that has something; null = it has. */

@@ -61,8 +61,6 @@ export class Device {
   readonly sessions: SessionState[]
   /** Of the session of now, and those that ended. */
   readonly subscriptions: Subscription[] = []
-  /** Each SUBSCRIBE that went out: the broker may know of it long before its SUBACK is here, and though none comes. */
-  readonly asked: { filter: string; qos: QoS; atMs: number }[] = []
   readonly links: Link[] = []
   readonly wills = new Map<Link, WillPlan>()
   /** The last connection that was accepted, as its client knows. */
@@ -124,7 +122,6 @@ export class Device {
     this.#beginsAnew ||= cleanStart
     const clean = this.#beginsAnew
     const kept = will !== undefined || this.#keeps(clean)
-    for (const earlier of this.links) earlier.overtakenBy(this.ledger.nowMs)
     const link = new Link(this, machine, { number: this.links.length + 1, cleanStart: clean, kept })
     this.links.push(link)
     if (will !== undefined) this.wills.set(link, will)
@@ -161,7 +158,6 @@ export class Device {
     if (current === null || !this.connected) return
     const id = this.session.nextId()
     this.#pending.set(id, { link: current, filter, qos })
-    this.asked.push({ filter, qos, atMs: this.ledger.nowMs })
     const options = this.version === 5 ? { nl: false, rap: false, rh: retainHandling } : {}
     const subscriptions = [{ topic: filter, qos, ...options }]
     current.send({ cmd: 'subscribe', messageId: id, subscriptions } as Packet)

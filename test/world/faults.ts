@@ -76,18 +76,22 @@ export class Faults {
   }
 
   /** When the way between two nodes was free, from `ms` on, for long enough that what waited for it has set out. */
-  reachedMs(from: Machine, to: Machine, ms: number): number {
+  reachedMs(from: Machine, to: Machine, ms: number, faultsBeforeMs = Number.POSITIVE_INFINITY): number {
     let freeMs = ms
     for (const { fromMs, untilMs, ways } of this.troubles) {
+      if (fromMs >= faultsBeforeMs) break
       const holdsUp = ways.some((way) => way.includes(from) && way.includes(to))
       if (holdsUp && fromMs <= freeMs + LINK_MS) freeMs = Math.max(freeMs, untilMs + LINK_MS)
     }
     return freeMs
   }
 
-  /** Whether a node died after that. */
-  diedSince(ms: number): boolean {
-    return this.troubles.some(({ fault, fromMs }) => DEADLY.includes(fault) && fromMs >= ms)
+  /** Whether a fault that can keep a node from reaching a quorum was active at any time between the two. */
+  lacksQuorum(fromMs: number, untilMs: number): boolean {
+    return this.troubles.some((trouble) => {
+      const blocks = SEPARATE.has(trouble.fault) || trouble.fault === 'hung disk'
+      return blocks && trouble.fromMs <= untilMs && trouble.untilMs >= fromMs
+    })
   }
 
   /** Until when a node was away, or out of another one's reach. Never: minus infinity. */

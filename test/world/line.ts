@@ -22,9 +22,14 @@ export class Line {
   readonly machine: Machine
   readonly transport: BrokerEnd
   onGone: () => void = () => {}
+  /** When the client's last bytes reached the node's machine. */
+  lastArrivalMs = Number.POSITIVE_INFINITY
+  /** When the broker closed its side, or noticed that the client had. Infinite if its process died first. */
+  brokerClosedMs = Number.POSITIVE_INFINITY
   readonly #world: World
   readonly #events: LineEvents
   readonly #arrivals: [number, number] = [0, 0]
+  #sends = 0
   /** The client's side is there. */
   #open = true
   /** Nothing travels any more. */
@@ -50,14 +55,19 @@ export class Line {
 
   send(bytes: Buffer): void {
     if (!this.#open) return
-    this.#travel(0, () => this.transport.arrives(bytes))
+    this.lastArrivalMs = Number.POSITIVE_INFINITY
+    const sent = ++this.#sends
+    this.#travel(0, () => {
+      if (sent === this.#sends) this.lastArrivalMs = this.#world.elapsedMs
+      this.transport.arrives(bytes)
+    })
   }
 
   /** Ends it as a client does that says no more: what was sent arrives first. */
   end(): void {
     if (!this.#open) return
     this.#open = false
-    this.#travel(0, () => this.transport.closes())
+    this.#travel(0, () => this.transport.endOfInput())
     this.onGone()
   }
 
@@ -101,7 +111,12 @@ export class Line {
     this.#travel(1, () => this.#receive(unread))
   }
 
+  noteBrokerClosed(): void {
+    this.brokerClosedMs = Math.min(this.brokerClosedMs, this.#world.elapsedMs)
+  }
+
   hangUp(): void {
+    this.noteBrokerClosed()
     this.#travel(1, () => this.#closed())
   }
 
@@ -139,6 +154,8 @@ class BrokerEnd implements Transport {
   readonly #within: (act: () => void) => void
   #unread: Buffer[] = []
   #paused = false
+  /** The client has closed its side. As on a socket, the broker notices that after it has read everything before. */
+  #inputEnded = false
   #ended = false
   #closed = false
 
@@ -174,7 +191,10 @@ class BrokerEnd implements Transport {
     this.#ended = true
     this.onData = () => {}
     this.#line.hangUp()
-    this.#line.machine.process.defer()(() => this.#close())
+    this.#line.machine.process.defer()(() => {
+      for (const bytes of this.#unread.splice(0)) this.onData(bytes)
+      this.#close()
+    })
   }
 
   destroy(): void {
@@ -192,6 +212,13 @@ class BrokerEnd implements Transport {
     })
   }
 
+  endOfInput(): void {
+    this.#within(() => {
+      this.#inputEnded = true
+      this.#feed()
+    })
+  }
+
   closes(): void {
     this.#within(() => this.#close())
   }
@@ -203,7 +230,7 @@ class BrokerEnd implements Transport {
   #feed(): void {
     while (!this.#paused && !this.#ended) {
       const next = this.#unread.shift()
-      if (next === undefined) return
+      if (next === undefined) return this.#inputEnded ? this.#close() : undefined
       const size = next.copy(shared)
       this.onData(shared.subarray(0, size))
       shared.fill(0xa5, 0, size)
@@ -213,6 +240,7 @@ class BrokerEnd implements Transport {
   #close(): void {
     if (this.#closed) return
     this.#closed = true
+    this.#line.noteBrokerClosed()
     this.#ended = true
     const { onClose } = this
     this.onData = () => {}

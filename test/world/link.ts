@@ -1,11 +1,9 @@
 import type { Buffer } from 'node:buffer'
-import mqtt, { type IConnectPacket, type IPublishPacket, type Packet } from 'mqtt-packet'
+import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
 import type { Device } from './device.ts'
-import { GROUP } from './ledger.ts'
+import { GROUP, type Publish } from './ledger.ts'
 import type { Line } from './line.ts'
 import type { Machine } from './node.ts'
-
-const SUCCESS_MAX = 0x7f
 
 /** What the broker answers to a client's packet; to a PUBLISH, by its QoS. */
 const ANSWERS: Partial<Record<Packet['cmd'], Packet['cmd']>> = {
@@ -13,6 +11,13 @@ const ANSWERS: Partial<Record<Packet['cmd'], Packet['cmd']>> = {
   pubrel: 'pubcomp',
   subscribe: 'suback',
   unsubscribe: 'unsuback',
+}
+
+/** The time for which a connection was subscribed to {@link GROUP}, from its SUBSCRIBE until its UNSUBACK left the broker. */
+export interface Membership {
+  readonly qos: QoS
+  readonly fromMs: number
+  untilMs: number
 }
 
 /** One network connection of a client: its packets, by an independent codec, and what each may say. */
@@ -32,8 +37,15 @@ export class Link {
   readonly kept: boolean
   readonly connectedMs: number
   endedMs = 0
-  /** The next CONNECT may have come before its goodbye. */
-  overtaken = false
+  /** The client sent a DISCONNECT that withdraws its will. */
+  withdrewWill = false
+  readonly memberships: Membership[] = []
+  /** The messages that the broker sent here for {@link GROUP}, with the QoS of the delivery. */
+  readonly groupDeliveries = new Map<Publish, QoS>()
+  /** The node's incarnation when the CONNACK left. */
+  #incarnation = ''
+  /** Packet id of the pending UNSUBSCRIBE from {@link GROUP}. */
+  #leavingGroupId = 0
   #line: Line | null = null
   readonly #parser
   #parsed: Packet[] = []
@@ -64,10 +76,19 @@ export class Link {
     return `${this.device.name}#${this.number}@${this.machine.name}`
   }
 
-  /** The client connects again. */
-  overtakenBy(nowMs: number): void {
-    const { delayMsMax } = this.device.it.world.network.options
-    if (this.ended !== null && nowMs - this.endedMs <= delayMsMax) this.overtaken = true
+  /** When the client's last packet reached the node's machine; infinite if it never did. */
+  get lastArrivalMs(): number {
+    return this.#line?.lastArrivalMs ?? Number.POSITIVE_INFINITY
+  }
+
+  /** When the connection ended at the broker; infinite if it is still open there, or the node died first. */
+  get brokerClosedMs(): number {
+    return this.#line?.brokerClosedMs ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Whether the node has restarted or has been fenced since it accepted this connection. */
+  get incarnationEnded(): boolean {
+    return this.#incarnation !== incarnationOf(this.machine)
   }
 
   /** False: nobody listens there. */
@@ -99,6 +120,7 @@ export class Link {
     this.ended = how === 'silent' ? 'cut' : how === 'will' && this.device.version === 4 ? 'disconnect' : how
     this.endedMs = this.device.ledger.nowMs
     if (how === 'disconnect' || how === 'will') {
+      this.withdrewWill = this.state === 'open' && this.ended === 'disconnect'
       if (this.state === 'open') this.send({ cmd: 'disconnect', reasonCode: how === 'will' ? 4 : 0 } as Packet)
       this.#line!.end()
       this.#closed()
@@ -120,6 +142,11 @@ export class Link {
   }
 
   #noteSent(packet: Packet): void {
+    if (packet.cmd === 'subscribe' && packet.subscriptions[0]!.topic === GROUP) {
+      const { qos } = packet.subscriptions[0]!
+      this.memberships.push({ qos, fromMs: this.device.ledger.nowMs, untilMs: Number.POSITIVE_INFINITY })
+    }
+    if (packet.cmd === 'unsubscribe' && packet.unsubscriptions[0] === GROUP) this.#leavingGroupId = packet.messageId!
     let answer = ANSWERS[packet.cmd]
     if (packet.cmd === 'publish' && packet.qos > 0) {
       answer = packet.qos === 1 ? 'puback' : 'pubrec'
@@ -149,6 +176,7 @@ export class Link {
       case 'connack':
         if ((packet.reasonCode ?? packet.returnCode ?? 0) > 0) return
         this.ownsSinceMs = device.ledger.nowMs
+        this.#incarnation = incarnationOf(this.machine)
         return device.owned(this)
       case 'publish':
         device.acts(this, packet)
@@ -156,11 +184,15 @@ export class Link {
       case 'puback':
       case 'pubrec':
         this.#answers(packet)
-        return this.#answerLeft(packet.cmd, packet.messageId!, packet.reasonCode ?? 0)
+        return this.#answerLeft(packet.cmd, packet.messageId!)
       case 'pubrel':
       case 'pubcomp':
       case 'suback':
+        return this.#answers(packet)
       case 'unsuback':
+        if (packet.messageId === this.#leavingGroupId) {
+          for (const each of this.memberships) each.untilMs = Math.min(each.untilMs, device.ledger.nowMs)
+        }
         return this.#answers(packet)
       default:
     }
@@ -182,6 +214,7 @@ export class Link {
     const publish = device.ledger.read(device.tenant, topic, payload as Buffer)
     publish.leftMs = Math.min(publish.leftMs, device.ledger.nowMs)
     if (retain && !dup) device.session.retainedLeaves(publish)
+    if (this.memberships.some(({ untilMs }) => untilMs >= publish.sentMs)) this.groupDeliveries.set(publish, qos)
     if (qos === 0) return
     const { member, attempts } = publish
     // Whether a member without a session had it is known to nobody who gets it again from its publisher.
@@ -196,13 +229,12 @@ export class Link {
     }
   }
 
-  #answerLeft(cmd: 'puback' | 'pubrec', id: number, reasonCode: number): void {
+  #answerLeft(cmd: 'puback' | 'pubrec', id: number): void {
     const head = this.#owed.shift()
     if (head === undefined || head.cmd !== cmd || head.id !== id) {
       const owed = head === undefined ? 'nothing' : `${head.cmd} ${head.id}`
       this.device.fail(`M9: ${cmd} ${id} leaves on ${this.name} where ${owed} is owed`)
     }
-    void (reasonCode > SUCCESS_MAX)
   }
 
   #closed(): void {
@@ -211,6 +243,10 @@ export class Link {
     this.device.it.note(`${this.name} closed`)
     this.device.lost(this)
   }
+}
+
+function incarnationOf({ hostId, lives }: Machine): string {
+  return `${hostId} ${lives}`
 }
 
 function wordsOf(packet: Packet): string {

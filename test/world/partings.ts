@@ -36,6 +36,12 @@ export class Partings {
     this.#alive.set(by, alive)
   }
 
+  /** When the node first died at or after `fromMs`; infinite if it did not. */
+  firstDeathMs(machine: Machine, fromMs: number): number {
+    const death = this.#deaths.find((each) => each.machine === machine && each.atMs >= fromMs)
+    return death?.atMs ?? Number.POSITIVE_INFINITY
+  }
+
   diedBetween(machine: Machine, fromMs: number, untilMs: number): boolean {
     return this.#deaths.some((death) => death.machine === machine && death.atMs >= fromMs && death.atMs <= untilMs)
   }
