@@ -72,7 +72,8 @@ rpc:
   #host:
   # TCP port (gRPC); 0 takes any free one. (an integer from 0 to 65535)
   #port: 7947
-  # Certificates by which nodes know each other, on both sides of a link; all three, or none.
+  # Certificates by which nodes know each other, on both sides of a link; all three, or none. Changed files
+  # are reloaded without a restart.
   tls:
     # PEM file: certificate chain of this node. Without a value: no TLS.
     #cert:
@@ -109,6 +110,8 @@ mqtt:
       # Origins from which web pages may open ws and wss, such as https://example.org; an empty list allows
       # all.
       #origins: []
+      # IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.
+      #trustedProxies: []
       # Certificates of tls and wss; changed files are read again without a restart.
       tls:
         # PEM file: certificate chain. Without a value: needed for tls and wss.

@@ -198,6 +198,7 @@ spec:
             capabilities: { drop: [ ALL ] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
+            # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
             - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
       volumes:

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
 import { endAll, runCli } from '../node/run-cli.ts'
 import {
@@ -100,9 +100,19 @@ describe('docker', () => {
       expect(readOnly).toBe(true)
       for (const volume of volumes as string[]) {
         const source = volume.split(':')[0]!
-        const made = source === './users.yml' ? readme.includes('passwd') : existsSync(join('deploy/docker', source))
+        const made = existsSync(join('deploy/docker', source))
         expect([source, made || Object.hasOwn(compose.volumes, source)]).toEqual([source, true])
       }
+    }
+  })
+
+  test('the nodes see a replaced users file: it is in a mounted directory', () => {
+    const { path } = config.plugins.authFile
+    expect(textOf('docker/README.md')).toContain(`passwd ${basename(path!)}`)
+    for (const name of nodes) {
+      const targets = (compose.services[name].volumes as string[]).map((volume) => volume.split(':')[1])
+      expect(targets).toContain(dirname(path!))
+      expect(targets).not.toContain(path)
     }
   })
 

@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { warnAboutFileMounts } from '../../plugin/auth/file-mount.ts'
 import { type Credentials, loadCredentials, type PemFiles, stampOf } from './certificates.ts'
 import type { CertificateCounters } from './contract.ts'
 
@@ -43,7 +44,10 @@ export class CertificateReloader implements MetricSource {
 
   /** Reads the files. Rejects with CONFIG_INVALID if they are unusable. */
   static async open(options: ReloaderOptions): Promise<CertificateReloader> {
-    return new CertificateReloader(options, await loadCredentials(options.endpoint, options.files))
+    const { endpoint, files, logger } = options
+    const credentials = await loadCredentials(endpoint, files)
+    await warnAboutFileMounts([files.cert, files.key, files.ca], logger)
+    return new CertificateReloader(options, credentials)
   }
 
   get current(): Credentials {

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
 import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { SECRETS_MAX } from '../../cluster/underlay/shell/envelope.ts'
+import { checkTrustedProxies } from '../../mqtt/listener/trusted-proxies.ts'
 import { isTenantName } from '../../plugin/auth/identity.ts'
 import { isLoopback } from '../../plugin/auth/none.ts'
 import { checkJwtOptions } from '../../plugin/jwt/options.ts'
@@ -62,6 +63,7 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
   if (tls.tenantFromCert !== 'none' && !tls.requireClientCert) {
     problems.push(`${key}.tls.tenantFromCert: needs tls.requireClientCert: true, or a client could leave it out`)
   }
+  problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
   if (type === 'unix' && path === null) problems.push(`${key}.path: is needed with type unix: the file of the socket`)
   if ((type === 'ws' || type === 'wss') && path !== null && !path.startsWith('/')) {
     problems.push(`${key}.path: "${path}" is not allowed; the path of a ${type} listener must begin with /`)

@@ -57,7 +57,8 @@ export const RPC_OPTIONS = {
   port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 takes any free one.' },
   tls: {
     type: 'group',
-    sentence: 'Certificates by which nodes know each other, on both sides of a link; all three, or none.',
+    sentence:
+      'Certificates by which nodes know each other, on both sides of a link; all three, or none. Changed files are reloaded without a restart.',
     options: {
       cert: {
         type: 'string',

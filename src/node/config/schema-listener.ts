@@ -54,6 +54,11 @@ export const LISTENER_OPTIONS = {
     sentence:
       'Origins from which web pages may open ws and wss, such as https://example.org; an empty list allows all.',
   },
+  trustedProxies: {
+    type: 'list',
+    default: [],
+    sentence: 'IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.',
+  },
   tls: {
     type: 'group',
     sentence: 'Certificates of tls and wss; changed files are read again without a restart.',

@@ -8,12 +8,13 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../contract.ts'
 import { decodeText, describeFileError } from '../text-file.ts'
 import { CredentialMemory } from './credential-memory.ts'
+import { warnAboutFileMounts } from './file-mount.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import { HashPool } from './hash-pool.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './identity.ts'
-import { parseAclFile, parseUsersFile, userKey } from './users-file.ts'
+import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
 
 export interface FileAuthOptions {
   /** File of users; may hold the rules too. */
@@ -70,6 +71,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   #changing = { found: '', sinceMs: 0 }
   #cancelLook: () => void = () => {}
   #reloadFailures = 0
+  #hasInlineRules = false
 
   constructor(options: FileAuthOptions) {
     this.#options = options
@@ -91,6 +93,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     this.#lastRead = await this.#fingerprint()
     this.#adopt(await this.#read())
     const files = aclPath === null ? [path] : [path, aclPath]
+    await warnAboutFileMounts(files, this.#options.logger)
     this.#watch = new FileWatch(files, clock, pollMs ?? POLL_MS, () => void this.#look())
   }
 
@@ -227,7 +230,13 @@ export class FileAuth implements AuthPlugin, MetricSource {
 
   async #read(): Promise<FileRuleSet> {
     const { path, aclPath } = this.#options
-    const users = parseUsersFile(await readText(path), path)
+    const text = await readText(path)
+    const users = parseUsersFile(text, path)
+    // A truncated YAML file would pass for an empty mosquitto file, which has no rules to restrict certificate users.
+    if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
+      throw new BrokerError('CONFIG_INVALID', `"${path}" is empty, but had an "acl:" section before`)
+    }
+    this.#hasInlineRules = users.acl !== null
     if (aclPath === null) return new FileRuleSet(users)
     if (users.acl !== null) {
       throw new BrokerError('CONFIG_INVALID', `Cannot use both "${aclPath}" and the section "acl:" of "${path}"`)

@@ -30,7 +30,7 @@ export async function setPassword(file: string, user: UserName & { password: str
   let existed = false
   await edit(file, async (text) => {
     existed = parseUsersFile(text, file).users.has(userKey(tenant, user.user))
-    if (!isLineFormat(text)) return setInYaml(text, tenant, user.user, await hashPassword(user.password))
+    if (!isLineFormat(text, file)) return setInYaml(text, tenant, user.user, await hashPassword(user.password))
     return setInLines(text, tenant, user.user, await hashPasswordForMosquitto(user.password))
   })
   return existed ? 'changed' : 'added'
@@ -43,7 +43,10 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
   await edit(file, (text) => {
     existed = parseUsersFile(text, file).users.has(userKey(tenant, user.user))
     if (!existed) return text
-    return isLineFormat(text) ? setInLines(text, tenant, user.user, null) : deleteInYaml(text, tenant, user.user)
+    if (!isLineFormat(text, file)) return deleteInYaml(text, tenant, user.user)
+    const rest = setInLines(text, tenant, user.user, null)
+    // A running node would reject an empty YAML file, and keep the deleted user.
+    return isLineFormat(rest, file) ? rest : `${rest}${NEW_FILE}`
   })
   return existed
 }
@@ -101,7 +104,7 @@ function setInLines(text: string, tenant: string, name: string, hash: string | n
     const found = splitUserName(line.slice(0, colon).trim())
     return found.tenant === tenant && found.user === name
   }
-  const lines = text.replace(/\r?\n$/, '').split(/\r?\n/)
+  const lines = text.trim() === '' ? [] : text.replace(/\r?\n$/, '').split(/\r?\n/)
   const at = lines.findIndex(fits)
   const full = isPlain(tenant, name) ? name : `${tenant}/${name}`
   if (hash === null) lines.splice(at, 1)
@@ -137,7 +140,7 @@ async function editAlone(
     const changed = await change(text)
     if (changed === text) return
     // What the broker could not read is never put in place of what it can.
-    if (changed.trim() !== '') parseUsersFile(changed, shown)
+    parseUsersFile(changed, shown)
     if (await replace(target, changed, before)) return
   }
   throw new BrokerError('CONFLICT', `Cannot change "${shown}": somebody else changes it all the time`)

@@ -46,7 +46,7 @@ export function nameOf(name: string, tenant: string | null): { tenant: string; u
  * Throws CONFIG_INVALID with the file, the line and what is expected: a file is taken whole or not at all.
  */
 export function parseUsersFile(text: string, file: string): UsersFile {
-  if (isLineFormat(text)) return parseLines(text, file)
+  if (isLineFormat(text, file)) return parseLines(text, file)
   rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
   const { users, anonymous, acl } = reader.fields([], ['users', 'anonymous', 'acl'])
@@ -68,10 +68,12 @@ export function parseAclFile(text: string, file: string): Acl {
 
 /**
  * True for the `user:hash` lines of mosquitto_passwd: the first line that is not a comment has a hash after the colon, or any
- * text without the space that YAML requires there.
+ * text without the space that YAML requires there. An empty file is a mosquitto file whose last user was deleted, unless it is
+ * named like YAML.
  */
-export function isLineFormat(text: string): boolean {
+export function isLineFormat(text: string, file = 'users.yml'): boolean {
   const first = /^[ \t]*([^#\s].*)$/m.exec(text)?.[1] ?? ''
+  if (first === '') return !/\.ya?ml$/i.test(file)
   if (/^[^:]+:\$/.test(first)) return true
   return !/^([{[%]|---|["']?(users|anonymous|acl)["']?\s*:)/.test(first) && /^[^:]+:(\S|\s+\$)/.test(first)
 }

@@ -4,6 +4,7 @@ import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWT
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { warnAboutFileMounts } from '../auth/file-mount.ts'
 import { FileWatch, fingerprint } from '../auth/file-watch.ts'
 import { decodeText } from '../text-file.ts'
 import type { Signers } from './signers.ts'
@@ -96,6 +97,7 @@ export class FileKeys implements KeySource {
   /** Throws CONFIG_INVALID where the file is missing or wrong. */
   async start(): Promise<void> {
     await this.#read()
+    await warnAboutFileMounts([this.#path], this.#logger)
     this.#watch = new FileWatch([this.#path], this.#clock, POLL_MS, () => void this.#readAgain())
   }
 
