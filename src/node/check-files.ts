@@ -34,7 +34,7 @@ const CONTEXT = { clock: systemClock, logger: silentLogger }
  */
 export async function checkFiles(config: Config): Promise<string[]> {
   const { node, mqtt, api, rpc, plugins } = config
-  const problems = await attempt('node.data', () => checkDataDirectory(node.data))
+  const problems: string[] = []
   for (const [name, { enabled, type, tls, path }] of Object.entries(mqtt.listeners)) {
     if (!enabled || !node.roles.includes('mqtt')) continue
     const key = `mqtt.listeners.${name}`
@@ -45,6 +45,11 @@ export async function checkFiles(config: Config): Promise<string[]> {
   problems.push(...(await checkCertificates('rpc', rpc.tls)))
   problems.push(...(await checkAuth(plugins)), ...(await checkModules(plugins)), ...(await checkSinks(plugins)))
   return problems
+}
+
+/** Checks that the data directory can be used or created, without creating it. */
+export function checkDataDirectory(directory: string): Promise<string[]> {
+  return attempt('node.data', () => assertUsable(directory))
 }
 
 /** Runs a loader and returns its error, prefixed with the key unless it starts with it. */
@@ -75,7 +80,7 @@ async function checkReadable(files: Record<string, string | null>): Promise<stri
   return problems
 }
 
-function checkDataDirectory(directory: string): void {
+function assertUsable(directory: string): void {
   const path = resolve(directory)
   let existing = path
   while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)

@@ -23,6 +23,7 @@ export interface YamlDocument {
   lineAt(offset: number): number
 }
 
+const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
 
 /** Replacements for parser messages that quote the source or do not name the usual cause. */
@@ -31,7 +32,7 @@ const MESSAGES: Partial<Record<ErrorCode, string>> = {
   BAD_DIRECTIVE: 'unsupported % directive',
   BAD_SCALAR_START: `a value starts with a reserved character; ${QUOTE_IT}`,
   MULTIPLE_DOCS: 'the file holds more than one document; remove the --- between them',
-  TAB_AS_INDENT: 'tabs are not allowed as indentation; use spaces',
+  TAB_AS_INDENT: TABS,
   TAG_RESOLVE_FAILED: `tags (!name) are not supported; if the value starts with !, ${QUOTE_IT}`,
 }
 
@@ -42,6 +43,8 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   const lineAt = (offset: number) => lines.linePos(offset).line
   // The parser only warns about an unknown tag, and would read `!env TOKEN` as the text TOKEN.
   const errors = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')]
+  const layout = errors.length > 0 ? findLayoutProblems(text) : []
+  if (layout.length > 0) return { document, problems: layout, lineAt }
   const found = errors.map((error) => ({ line: lineAt(error.pos[0]), message: describeError(error) }))
   const anchors = new Set<string>()
   const misread: YamlProblem[] = []
@@ -61,14 +64,18 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   })
   // One mistake often causes several errors: keep the first of each line.
   const problems = new Map<number, YamlProblem>()
-  for (const problem of [...found.filter(isTab), ...misread, ...found]) {
+  for (const problem of [...misread, ...found]) {
     if (!problems.has(problem.line)) problems.set(problem.line, problem)
   }
   return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line), lineAt }
 }
 
-function isTab({ message }: YamlProblem): boolean {
-  return message === MESSAGES.TAB_AS_INDENT
+/** Mistakes that derail the parser, so that its own errors point at other lines and causes. */
+function findLayoutProblems(text: string): YamlProblem[] {
+  return text.split('\n').flatMap((line, index) => {
+    if (line.startsWith('```')) return [{ line: index + 1, message: 'remove the Markdown code fence' }]
+    return /^ *\t\s*[^\s#]/.test(line) ? [{ line: index + 1, message: TABS }] : []
+  })
 }
 
 function describeError({ code, message }: YAMLError): string {

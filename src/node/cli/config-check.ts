@@ -4,9 +4,10 @@ import { type ConfigFlags, inspectFlags } from './settings.ts'
 
 /** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
 export async function configCheck(flags: ConfigFlags & { files: boolean }): Promise<number> {
-  const { config, problems, warnings } = inspectFlags(flags)
+  const { config, problems, warnings, knowsDataDirectory } = inspectFlags(flags)
   if (flags.files) {
-    const { checkFiles } = await import('../check-files.ts')
+    const { checkDataDirectory, checkFiles } = await import('../check-files.ts')
+    if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
     problems.push(...(await checkFiles(config)))
   }
   printWarnings(warnings)

@@ -48,6 +48,12 @@ export interface LoadedConfig {
   warnings: string[]
 }
 
+export interface InspectedConfig extends LoadedConfig {
+  problems: string[]
+  /** False if the file could not be parsed or `node.data` is invalid: `config` then names a directory that was not meant. */
+  knowsDataDirectory: boolean
+}
+
 /** One for those who came back after the node's start, one for later storms. */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'
@@ -61,13 +67,13 @@ export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
  * Throws `CONFIG_INVALID` whose message has one line for every mistake.
  */
 export function loadConfig(request: ConfigRequest): LoadedConfig {
-  const { problems, ...loaded } = inspectConfig(request)
+  const { problems, config, origins, hidden, warnings } = inspectConfig(request)
   if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', problems.join('\n'))
-  return loaded
+  return { config, origins, hidden, warnings }
 }
 
 /** Like {@link loadConfig}, but returns the problems. Keys with an invalid value keep that of the layer below. */
-export function inspectConfig(request: ConfigRequest): LoadedConfig & { problems: string[] } {
+export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const { environment, settings, only } = request
   const layers = new Layers(INPUT_ROOT, environment)
   const file = request.file === null ? null : readConfigFile(request.file)
@@ -82,10 +88,12 @@ export function inspectConfig(request: ConfigRequest): LoadedConfig & { problems
     if (only === undefined || only.some((prefix) => key.startsWith(prefix))) problems.push(problem)
   }
   const moved = keepUnexpandedDirectory(config, layers.rawValue('node.data'))
-  if (only !== undefined) return { config, origins, hidden, warnings: [], problems }
+  const knowsDataDirectory = !Array.isArray(file) && !problems.some((problem) => problem.startsWith('node.data '))
+  const result = { config, origins, hidden, knowsDataDirectory }
+  if (only !== undefined) return { ...result, warnings: [], problems }
   const isIndependent = independentOf(problems)
   const warnings = [...layers.warnings, ...moved, ...findWarnings(config, changed).filter(isIndependent)]
-  return { config, origins, hidden, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
+  return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
 }
 
 /**

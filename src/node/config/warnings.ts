@@ -93,8 +93,7 @@ function unusedOfSinks({ plugins }: Config): Unused[] {
 function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, ListenerConfig][]): Unused[] {
   const unused: Unused[] = []
   if (!listeners.some(([, listener]) => isSecure(listener))) {
-    const keys = mqtt.limits.tlsProcessesMax === 0 ? ['handshakesMax'] : ['handshakesMax', 'tlsProcessesMax']
-    unused.push([under('mqtt.limits', ...keys), 'without a listener of type tls or wss'])
+    unused.push([['mqtt.limits.handshakesMax'], 'without a listener of type tls or wss'])
   }
   for (const [name, listener] of listeners) {
     const key = `mqtt.listeners.${name}`

@@ -81,6 +81,31 @@ describe('settings over HTTP', () => {
     expect(await set({ settings: { packetBytesMax: null } })).toMatchObject({ version: 0 })
   })
 
+  test('values are read as in the configuration', async () => {
+    const { set, settings } = world()
+    await set({
+      settings: { retainEnabled: 'No', connectionsMax: '100k', sessionExpirySecondsMax: '1m30s', durability: 'NONE' },
+    })
+    expect(settings.of(acme)).toMatchObject({
+      retainEnabled: false,
+      connectionsMax: 100_000,
+      sessionExpirySecondsMax: 90,
+      durability: 'none',
+    })
+  })
+
+  test('a setting without effect is stored, and reported for as long as it has none', async () => {
+    const { set, ask, settings } = world()
+    const warnings = [
+      expect.stringContaining("packetBytesMax: has no effect above the node's mqtt.limits.packetBytesMax (1MiB)"),
+    ]
+    expect((await set({ settings: { packetBytesMax: '10Mi' } })).warnings).toEqual(warnings)
+    expect(settings.of(acme).packetBytesMax).toBe(10 * 2 ** 20)
+    expect((await ask('GET', '/tenants/acme/settings')).warnings).toEqual(warnings)
+    expect((await ask('DELETE', '/tenants/acme/settings/packetBytesMax')).warnings).toEqual([])
+    expect((await set({ settings: { packetBytesMax: '2M' } }, '/settings')).warnings).toEqual(warnings)
+  })
+
   test('what is set for all comes before the configuration for all, and after what one tenant has', async () => {
     const { set, settings } = world()
     const list = await set({ settings: { topicAliasMax: 1, maximumQos: 0 } }, '/settings')
