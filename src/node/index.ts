@@ -4,6 +4,7 @@ import { startPlugins } from '../plugin/host.ts'
 import type { Config } from './config/index.ts'
 import type { RunningNode, ServingContext } from './contract.ts'
 import { openServedEngine } from './engine.ts'
+import { httpEnvironment } from './http-environment.ts'
 import { eventLevel } from './logging.ts'
 
 /**
@@ -56,6 +57,7 @@ function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugin
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),
     hashesMax: config.mqtt.limits.passwordHashesMax,
+    http: httpEnvironment(),
     logLevel: eventLevel(config.log.level),
     clock: systemClock,
     logger: log,

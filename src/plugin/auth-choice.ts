@@ -6,6 +6,7 @@ import { FileAuth, type FileAuthOptions } from './auth/file.ts'
 import type { CertificateMapping } from './auth/identity.ts'
 import { NoAuth } from './auth/none.ts'
 import type { AuthPlugin } from './contract.ts'
+import type { HttpEnvironment } from './http/client.ts'
 import { JwtAuth } from './jwt/index.ts'
 import type { JwtOptions } from './jwt/options.ts'
 import { DEADLINE_MS, type GuardOptions } from './plugin-guard.ts'
@@ -29,6 +30,8 @@ export interface AuthChoice {
   /** See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
   hashesMax?: number
+  /** For key sets and webhooks. */
+  http?: HttpEnvironment
   clock: Clock
   logger: Logger
 }
@@ -54,11 +57,11 @@ export async function chooseAuth(
       return { plugin: new NoAuth(certificates), trusted: true }
     case 'jwt':
       if (authJwt === undefined) throw missing(auth, 'no options are given')
-      return { plugin: new JwtAuth(authJwt, { clock, logger, folder }), trusted: true }
+      return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }
     case 'http': {
       if (!authHttp?.url) throw missing(auth, 'no URL is given')
       const deadlineMs = (guard.deadlineMs ?? DEADLINE_MS) * CALL_SHARE
-      return { plugin: new HttpAuth(authHttp, { ...guard, deadlineMs }), trusted: true }
+      return { plugin: new HttpAuth(authHttp, { ...guard, deadlineMs }, choice.http), trusted: true }
     }
     case 'file': {
       if (!authFile?.path) throw missing(auth, 'no file of users is given')

@@ -52,7 +52,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const answer = this.#guard.ask<AuthResult>(
       'authenticate',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId },
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
       () => this.#plugin.authenticate(request),
       isAuthResult,
       () => UNAVAILABLE,
@@ -84,7 +84,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   async #extended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
     const answer = await this.#guard.ask<ExtendedAuthResult>(
       'authenticateExtended',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId },
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
       () => this.#plugin.authenticateExtended!(request),
       isExtendedAuthResult,
       () => UNAVAILABLE,
@@ -96,7 +96,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
   #guarded<Result extends AuthResult | ExtendedAuthResult>(request: AuthRequest, result: Result): Result {
     if (result.result !== 'accepted') return result
     const { identity } = result
-    const asker = { tenant: identity.tenant, clientId: request.clientId }
+    const asker = { tenant: identity.tenant, clientId: request.clientId, user: identity.user }
     const permissions = new GuardedPermissions(identity.permissions, this.#guard, asker)
     return { ...result, identity: { ...identity, permissions } }
   }

@@ -1,6 +1,9 @@
 /**
  * Stops asking what keeps failing, for a while; then asks once, and goes on if that succeeds. A pure machine.
  *
+ * Calls have a subject, such as a user. A run of failures may be caused by one subject's requests, so the open circuit rejects only
+ * the subjects that failed. It rejects all once `failuresMax` different subjects have failed with no success in between.
+ *
  * Source: Nygard, "Release It!", chapter 5 (Circuit Breaker).
  */
 export class CircuitBreaker {
@@ -9,6 +12,8 @@ export class CircuitBreaker {
   sparedTotal = 0
   readonly #failuresMax: number
   readonly #openMs: number
+  /** The subjects of the current run of failures, at most `failuresMax`. */
+  readonly #failing = new Set<string>()
   #failuresInARow = 0
   #openUntilMs = 0
   #probing = false
@@ -24,8 +29,9 @@ export class CircuitBreaker {
   }
 
   /** May the call be made? After the time, one call is let through at a time until one succeeds. */
-  allows(nowMs: number): boolean {
+  allows(nowMs: number, subject = ''): boolean {
     if (!this.open) return true
+    if (this.#failing.size < this.#failuresMax && !this.#failing.has(subject)) return true
     if (nowMs >= this.#openUntilMs && !this.#probing) {
       this.#probing = true
       return true
@@ -35,11 +41,13 @@ export class CircuitBreaker {
   }
 
   succeeded(): void {
+    if (this.#failuresInARow > 0) this.#failing.clear()
     this.#failuresInARow = 0
     this.#probing = false
   }
 
-  failed(nowMs: number): void {
+  failed(nowMs: number, subject = ''): void {
+    if (this.#failing.size < this.#failuresMax) this.#failing.add(subject)
     this.failuresTotal++
     this.#failuresInARow++
     this.#probing = false

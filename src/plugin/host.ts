@@ -109,7 +109,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     events.add(plugin)
     eventPlugins.push(plugin)
   }
-  const sinks = makeSinks(options.sinks ?? {}, clock, logger)
+  const sinks = makeSinks(options.sinks ?? {}, clock, logger, options.http)
   for (const sink of sinks) events.add(sink)
   const guardOptions = {
     clock,

@@ -26,10 +26,18 @@ export type Failure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open
  */
 export class UselessAnswer extends Error {}
 
+/**
+ * Thrown if a plugin's service is up but cannot serve this one request now, as with HTTP 429 or 500. Like {@link UselessAnswer},
+ * it does not count towards the circuit breaker.
+ */
+export class RequestDeclined extends Error {}
+
 /** On whose behalf a plugin is asked, for the event that tells of a failure. */
 export interface Asker {
   tenant: TenantId
   clientId: string
+  /** The circuit breaker keeps failures apart by user, or by client id if there is no user. */
+  user?: string | null
 }
 
 /** Where the options name none. */
@@ -71,7 +79,7 @@ export class PluginGuard implements MetricSource {
       return onFailure(failure, error)
     }
     if (this.#pending >= (this.#options.pendingMax ?? PENDING_MAX)) return fail('overload')
-    if (!this.breaker.allows(clock.monotonic())) return fail('circuit-open')
+    if (this.breaker.open && !this.breaker.allows(clock.monotonic(), subjectOf(asker))) return fail('circuit-open')
     try {
       const answer = ask()
       if (isPromise(answer)) return this.#wait(answer, valid, fail)
@@ -141,8 +149,10 @@ export class PluginGuard implements MetricSource {
 
   #count(reason: Failure, call: string, asker: Asker, error: unknown): void {
     const { clock, logger } = this.#options
-    if (error instanceof UselessAnswer) this.breaker.succeeded()
-    else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') this.breaker.failed(clock.monotonic())
+    if (error instanceof UselessAnswer || error instanceof RequestDeclined) this.breaker.succeeded()
+    else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
+      this.breaker.failed(clock.monotonic(), subjectOf(asker))
+    }
     const count = this.#tell(reason, call, asker, error instanceof Error ? error.message : '')
     // The stack is for whoever wrote the plugin: once for every power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {
@@ -162,6 +172,10 @@ export class PluginGuard implements MetricSource {
     })
     return count
   }
+}
+
+function subjectOf({ tenant, user, clientId }: Asker): string {
+  return `${tenant}/${user || clientId}`
 }
 
 export function isPromise<Value>(value: Value | PromiseLike<Value>): value is PromiseLike<Value> {

@@ -14,7 +14,7 @@ interface Call {
   body: Record<string, unknown>
 }
 
-type Answer = { status?: number; body?: unknown; text?: string }
+type Answer = { status?: number; body?: unknown; text?: string; headers?: Record<string, string> }
 
 /** A webhook whose answers follow from what it is asked; null = none ever. */
 async function webhook(answer: (call: Call) => Answer | null) {
@@ -26,7 +26,8 @@ async function webhook(answer: (call: Call) => Answer | null) {
     const call = { path: request.url!, authorization, body: JSON.parse(Buffer.concat(chunks).toString()) }
     calls.push(call)
     const given = answer(call)
-    if (given !== null) response.writeHead(given.status ?? 200).end(given.text ?? JSON.stringify(given.body))
+    if (given !== null)
+      response.writeHead(given.status ?? 200, given.headers).end(given.text ?? JSON.stringify(given.body))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const close = () => {
@@ -210,4 +211,88 @@ test('checks without an answer keep nobody from logging in', async () => {
   expect(checks).not.toContain(true)
   expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
   expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
+})
+
+describe("one user's failures do not lock out the others", () => {
+  const ACCEPTED = { body: { result: 'accepted', permissions: 'all' } }
+  const login = (plugin: Pick<HttpAuth, 'authenticate'>, username: string, clientId = 'c') =>
+    plugin.authenticate(authRequest({ username, clientId, password: 'p' }))
+
+  test.each([301, 302, 307, 408, 429, 500, 501])(
+    'status %i is a temporary refusal that never opens the circuit',
+    async (status) => {
+      const { url, calls } = await webhook(({ body }) =>
+        body.username === 'alice' ? ACCEPTED : { ...ACCEPTED, status, headers: { location: '/login' } },
+      )
+      const { plugin } = auth({ url })
+      for (let i = 0; i < 5; i++) expect(await login(plugin, `user-${i}`)).toMatchObject({ reasonCode: 0x88 })
+      expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(0)
+      expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+      expect(calls.map(({ path }) => path)).toEqual(Array(6).fill('/connect'))
+    },
+  )
+
+  test.each([
+    ['status 503', { status: 503 }],
+    ['a timeout', null],
+  ])('%s opens the circuit for that user only', async (_, answer) => {
+    const clock = new ManualClock()
+    const { url, calls } = await webhook(({ body }) => {
+      if (body.username === 'alice') return ACCEPTED
+      if (answer === null) clock.advance(5_000)
+      return answer
+    })
+    const { plugin } = auth({ url }, clock)
+    for (let i = 0; i < 6; i++) expect(await login(plugin, 'bob', `device-${i}`)).toMatchObject({ reasonCode: 0x88 })
+    expect(calls).toHaveLength(3)
+    expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+  })
+
+  test('an outage that hits different users opens the circuit for all', async () => {
+    const { url, calls } = await webhook(() => ({ status: 503 }))
+    const { plugin } = auth({ url }, new ManualClock())
+    for (let i = 0; i < 6; i++) await login(plugin, `user-${i}`)
+    expect(calls).toHaveLength(3)
+  })
+
+  test('Retry-After holds back that user until it has passed', async () => {
+    const clock = new ManualClock()
+    const { url, calls } = await webhook(() =>
+      calls.length === 1 ? { status: 429, headers: { 'retry-after': '30' } } : ACCEPTED,
+    )
+    const { plugin } = auth({ url }, clock)
+    expect(await login(plugin, 'bob')).toMatchObject({ reasonCode: 0x88 })
+    clock.advance(29_000)
+    expect([await login(plugin, 'bob'), await login(plugin, 'alice')]).toMatchObject([
+      { reasonCode: 0x88 },
+      { result: 'accepted' },
+    ])
+    expect(calls).toHaveLength(2)
+    clock.advance(1_000)
+    expect(await login(plugin, 'bob')).toMatchObject({ result: 'accepted' })
+  })
+
+  test('a remembered login holds against 429, but not against a redirect', async () => {
+    let answer: Answer = ACCEPTED
+    const { plugin } = auth({ url: (await webhook(() => answer)).url, whenDown: 'remember' })
+    await login(plugin, 'alice')
+    answer = { status: 429 }
+    expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+    answer = { status: 302 }
+    expect(await login(plugin, 'alice')).toMatchObject({ reasonCode: 0x88 })
+  })
+
+  test('the same holds for a plugin module that throws for one user', async () => {
+    const authenticate: HttpAuth['authenticate'] = ({ username }) => {
+      if (username === 'bob') throw new Error('no such row')
+      return { result: 'refused', reasonCode: 0x86, reason: 'wrong password' }
+    }
+    const context = { clock: new ManualClock(), logger: recordingLogger() }
+    const gate = new AuthGate(
+      { name: 'mine', generation: 0, authenticate },
+      { ...context, events: new EventBus(context), trusted: false },
+    )
+    for (let i = 0; i < 30; i++) expect(await login(gate, 'bob', `device-${i}`)).toMatchObject({ reasonCode: 0x88 })
+    expect(await login(gate, 'alice')).toMatchObject({ reasonCode: 0x86 })
+  })
 })

@@ -1,8 +1,10 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type JWTPayload, SignJWT } from 'jose'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { JwtAuth } from '../../src/plugin/jwt/index.ts'
 import { type Key, KeySet, parseKeys } from '../../src/plugin/jwt/keys.ts'
 import { checkJwtOptions, JWT_OPTIONS, type JwtOptions } from '../../src/plugin/jwt/options.ts'
@@ -230,6 +232,28 @@ describe('keys', () => {
     expect(await set.keysFor({ alg: 'ES256' })).toHaveLength(2)
     expect(await set.keysFor({ alg: 'ES256', kid: 'c' })).toHaveLength(0)
   })
+})
+
+test('a key set is not fetched again before Retry-After, and its URL stays out of the log', async () => {
+  let fetches = 0
+  const server = createServer((_request, response) => {
+    if (++fetches === 1) response.writeHead(429, { 'retry-after': '60' }).end()
+    else response.end(JSON.stringify({ keys: [jwk('old', old.publicKey)] }))
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => server.close().closeAllConnections())
+  const jwks = `http://me:hunter2@127.0.0.1:${(server.address() as AddressInfo).port}/keys?token=hunter2`
+  const [clock, logger] = [new ManualClock(), recordingLogger()]
+  const plugin = new JwtAuth(optionsOf({ jwks, algorithms: ['ES256'] }), { clock, logger, folder: '.' })
+  await plugin.start()
+  const token = await sign({ exp: NOW_S + 3_600 }, old.privateKey, { kid: 'old' })
+  clock.advance(59_000)
+  await expect(show(plugin, token)).rejects.toThrow('cannot be fetched')
+  clock.advance(1_000)
+  expect([await show(plugin, token), fetches]).toMatchObject([{ result: 'accepted' }, 2])
+  expect(logger.lines).toHaveLength(2)
+  expect(JSON.stringify(logger.lines)).not.toContain('hunter2')
+  await plugin.stop()
 })
 
 test('options that do not go together are told', () => {

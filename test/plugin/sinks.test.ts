@@ -25,7 +25,7 @@ function setup(given: Partial<SinkOptions>, clock = new ManualClock()) {
 
 /** Answers with `status`, which a test may change; 0 = the connection breaks. */
 async function webhook() {
-  const hook = { status: 200, answer: '', calls: [] as string[], url: '' }
+  const hook = { status: 200, answer: '', headers: {}, calls: [] as string[], url: '' }
   const server = createServer(async (request, response) => {
     const chunks: Buffer[] = []
     for await (const chunk of request) chunks.push(chunk as Buffer)
@@ -35,7 +35,7 @@ async function webhook() {
     }
     hook.calls.push(`${batch.split('-')[1]}: ${events.map(({ clientId }) => clientId).join(' ')}`)
     if (hook.status === 0) request.socket.destroy()
-    else response.writeHead(hook.status).end(hook.answer)
+    else response.writeHead(hook.status, hook.headers).end(hook.answer)
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   onTestFinished(() => {
@@ -73,6 +73,20 @@ test('a webhook gets events many at a time, in order, and the same again until i
   expect([hook.calls.at(-1), count('taken')]).toEqual(['3: f', 6])
   connected('h')
   expect([count('lost'), clock.pending]).toEqual([2, 0])
+})
+
+test.each([429, 503, 302])('after status %i the batch is sent again when Retry-After has passed', async (status) => {
+  const hook = Object.assign(await webhook(), { status, headers: { 'retry-after': '120', location: '/login' } })
+  const { clock, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
+  connected('a')
+  await vi.waitFor(() => expect([logger.lines.length, clock.pending]).toEqual([1, 1]))
+  hook.status = 200
+  const after = vi.spyOn(clock, 'after')
+  clock.advance(119_999)
+  expect([after.mock.calls, count('taken'), count('lost')]).toEqual([[], 0, 0])
+  clock.advance(1)
+  await vi.waitFor(() => expect(count('taken')).toBe(1))
+  expect(hook.calls).toEqual(['0: a', '0: a'])
 })
 
 test('however much a webhook answers, what it takes is not sent again', async () => {

@@ -3,7 +3,7 @@ import type { OptionSpec, OptionTable, StringOption } from '../../base/option.ts
 export const MASK = '********'
 
 /** Query parameters that are known not to be credentials. */
-const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
+export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
 
 /** Whether its values are never printed. */
 export function isSecret(spec: OptionSpec): boolean {

@@ -6,6 +6,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { EventBus } from '../../plugin/index.ts'
 import type { ClusterNode } from '../cluster/cluster-node.ts'
 import type { Config } from '../config/index.ts'
+import { httpEnvironment } from '../http-environment.ts'
 import type { Services } from '../services.ts'
 import { figuresOf } from './figures.ts'
 import { InfluxPush } from './influx.ts'
@@ -62,7 +63,14 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   const delay = new EventLoopDelay()
   delay.start()
   const reader = new MetricReader([delay, own, ...parts.sources], log)
-  const push = new InfluxPush({ options: { url, ...options }, node: config.node.name, reader, clock, log })
+  const push = new InfluxPush({
+    options: { url, ...options },
+    node: config.node.name,
+    reader,
+    clock,
+    log,
+    http: httpEnvironment(),
+  })
   push.start()
   return {
     collect: (sink) => push.collect(sink),

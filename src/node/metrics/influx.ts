@@ -1,8 +1,12 @@
+import { unescape as percentDecode } from 'node:querystring'
 import type { MetricReader } from '../../api/index.ts'
 import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../../plugin/http/client.ts'
+import { MASK, PUBLIC_PARAMETERS } from '../config/secrets.ts'
 import { LineWriter } from './line-protocol.ts'
 
 export interface InfluxOptions {
@@ -19,6 +23,7 @@ export interface InfluxParts {
   reader: MetricReader
   clock: Clock
   log: Logger
+  http?: HttpEnvironment
 }
 
 /** What waits while the database is away; then the oldest go. */
@@ -28,6 +33,7 @@ const RETRY_MS = 1_000
 const RETRY_MS_MAX = 30_000
 /** Of an answer, in the log. */
 const ANSWER_CHARS_MAX = 200
+const ANSWER_BYTES_MAX = 64 * 1024
 
 interface Batch {
   body: Buffer
@@ -37,6 +43,7 @@ interface Batch {
 /** Pushes this node's figures to an InfluxDB. Nobody waits for it; what it cannot take in time is lost, and counted. */
 export class InfluxPush implements MetricSource {
   readonly #parts: InfluxParts
+  readonly #client: HttpClient
   readonly #waiting = new Fifo<Batch>()
   #waitingBytes = 0
   #sending = false
@@ -47,10 +54,25 @@ export class InfluxPush implements MetricSource {
   #stopped = false
   #stopPeriod: () => void = () => {}
   #stopPause: () => void = () => {}
-  #stopRequest: (reason: Error) => void = () => {}
+  /** The delay that the last response asked for. */
+  #retryAfterMs = 0
 
   constructor(parts: InfluxParts) {
+    const { url, token } = parts.options
     this.#parts = parts
+    this.#client = new HttpClient({
+      clock: parts.clock,
+      environment: parts.http,
+      url,
+      headers: [
+        'Content-Type: text/plain; charset=utf-8',
+        ...(token === null ? [] : [`Authorization: Token ${token}`]),
+      ],
+      deadlineMs: ANSWER_MS_MAX,
+      connectionsMax: 1,
+      answerBytesMax: ANSWER_BYTES_MAX,
+      cutsAnswers: true,
+    })
   }
 
   start(): void {
@@ -67,7 +89,7 @@ export class InfluxPush implements MetricSource {
     this.#stopped = true
     this.#stopPeriod()
     this.#stopPause()
-    this.#stopRequest(new Error('The node stops'))
+    this.#client.close()
   }
 
   collect(sink: MetricSink): void {
@@ -100,7 +122,7 @@ export class InfluxPush implements MetricSource {
       const batch = this.#take()
       for (let retryMs = RETRY_MS; !(await this.#post(batch)); retryMs = Math.min(RETRY_MS_MAX, retryMs * 2)) {
         if (this.#stopped) return
-        await this.#pause(retryMs)
+        await this.#pause(Math.max(retryMs, this.#retryAfterMs))
       }
     }
     this.#sending = false
@@ -108,40 +130,27 @@ export class InfluxPush implements MetricSource {
 
   /** False: it is worth another attempt. */
   async #post({ body, lines }: Batch): Promise<boolean> {
+    this.#retryAfterMs = 0
     try {
-      const response = await this.#request(body)
-      if (response.ok) {
+      const { status, outcome, body: text, retryAfterMs } = await this.#client.call(body)
+      this.#retryAfterMs = retryAfterMs
+      if (outcome === 'ok') {
         this.#sent += lines
         if (this.#failures > 0) this.#parts.log.info({}, 'InfluxDB takes figures again')
         this.#failures = 0
         return true
       }
-      this.#failed(`it answered ${response.status}: ${response.text}`)
-      if (response.status >= 500 || response.status === 429) return false
+      const excerpt = withoutSecrets(text, this.#parts.options).slice(0, ANSWER_CHARS_MAX)
+      this.#failed(
+        isRedirect(status) ? `it answered with ${describeStatus(status)}` : `it answered ${status}: ${excerpt}`,
+      )
+      if (outcome === 'retry') return false
       this.#lost += lines // the same again would be refused again
       return true
     } catch (error) {
-      const { message, cause } = error as Error
-      this.#failed(cause instanceof Error ? cause.message : message)
+      const isLate = error instanceof BrokerError && error.code === 'TIMEOUT'
+      this.#failed(isLate ? 'It did not answer in time' : (error as Error).message)
       return false
-    }
-  }
-
-  async #request(body: Buffer): Promise<{ ok: boolean; status: number; text: string }> {
-    const { options, clock } = this.#parts
-    const aborting = new AbortController()
-    this.#stopRequest = (reason) => aborting.abort(reason)
-    const stopDeadline = clock.after(ANSWER_MS_MAX, () => aborting.abort(new Error('It did not answer in time')))
-    const headers = {
-      'content-type': 'text/plain; charset=utf-8',
-      ...(options.token === null ? {} : { authorization: `Token ${options.token}` }),
-    }
-    try {
-      const response = await fetch(options.url, { method: 'POST', headers, body, signal: aborting.signal })
-      const { ok, status } = response
-      return { ok, status, text: await beginningOf(response) }
-    } finally {
-      stopDeadline()
     }
   }
 
@@ -161,13 +170,18 @@ export class InfluxPush implements MetricSource {
   }
 }
 
-/** Of an answer, what a log takes; however long it is, no more than its first piece is read. */
-async function beginningOf({ body }: Response): Promise<string> {
-  if (body === null) return ''
-  const reader = body.getReader()
-  const { value } = await reader.read()
-  await reader.cancel()
-  return Buffer.from(value ?? [])
-    .toString()
-    .slice(0, ANSWER_CHARS_MAX)
+/** Masks the credentials in a response body. Error pages of proxies often repeat the request. */
+function withoutSecrets(text: string, { url, token }: InfluxOptions): string {
+  const { username, password, search } = new URL(url)
+  const parameters = search
+    .slice(1)
+    .split('&')
+    .filter((pair) => !PUBLIC_PARAMETERS.has(pair.split('=')[0]!))
+  const encoded = [password || username, ...parameters.map((pair) => pair.slice(pair.indexOf('=') + 1))]
+  const basic =
+    username + password === '' ? '' : Buffer.from(percentDecode(`${username}:${password}`)).toString('base64')
+  const secrets = [token ?? '', basic, ...encoded, ...encoded.map((secret) => percentDecode(secret))].filter(
+    (secret) => secret !== '',
+  )
+  return secrets.sort((a, b) => b.length - a.length).reduce((masked, secret) => masked.replaceAll(secret, MASK), text)
 }

@@ -5,7 +5,8 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, ExtendedAuthRequest, ExtendedAuthResult } from '../contract.ts'
-import { HttpClient } from '../http/client.ts'
+import { describeStatus, HttpClient, type HttpEnvironment } from '../http/client.ts'
+import { UselessAnswer } from '../plugin-guard.ts'
 import { readIdentity } from './claims.ts'
 import { FileKeys, type Key, type KeySource, secretKey } from './keys.ts'
 import type { JwtOptions } from './options.ts'
@@ -17,6 +18,7 @@ export interface JwtContext {
   logger: Logger
   /** Relative paths are taken from here. */
   folder: string
+  http?: HttpEnvironment | undefined
 }
 
 interface Verified {
@@ -53,8 +55,12 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       options.jwks === null
         ? null
         : new HttpClient({
-            ...{ clock, url: options.jwks, connectionsMax: 1 },
-            ...{ deadlineMs: FETCH_MS_MAX, answerBytesMax: KEY_SET_BYTES_MAX },
+            clock,
+            environment: context.http,
+            url: options.jwks,
+            connectionsMax: 1,
+            deadlineMs: FETCH_MS_MAX,
+            answerBytesMax: KEY_SET_BYTES_MAX,
           })
     if (this.#client !== null) this.#keys = this.#remote(this.#client)
     else if (options.keyFile !== null)
@@ -71,7 +77,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     const { audience, jwks } = this.#options
     if (audience.length === 0 && jwks !== null) {
       const message = 'Tokens that were made for other services are taken too: set plugins.authJwt.audience'
-      this.#context.logger.warn({ jwks }, message)
+      this.#context.logger.warn({ jwks: new URL(jwks).origin }, message)
     }
     await this.#keys.start()
   }
@@ -146,19 +152,22 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       if (error instanceof errors.JWTClaimValidationFailed) return `the token is refused for its "${error.claim}"`
       // What is no token at all throws a TypeError.
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token cannot be read'
-      throw error
+      if (error instanceof BrokerError) throw error
+      // An unusable key affects only the tokens that name it, so it must not open the circuit breaker.
+      throw new UselessAnswer((error as Error).message, { cause: error })
     }
   }
 
   #remote(client: HttpClient): RemoteKeys {
     const { refreshSeconds, staleSecondsMax } = this.#options
-    const fetch = async () => {
-      const { status, body } = await client.call(null)
-      if (status >= 300) throw new BrokerError('UNAVAILABLE', `The key set is not there: status ${status}`)
-      return body
+    const fetch = async (): Promise<string> => {
+      const { status, outcome, body, retryAfterMs } = await client.call(null)
+      if (outcome === 'ok') return body
+      keys.postpone(retryAfterMs)
+      throw new BrokerError('UNAVAILABLE', `The key set's server answered with ${describeStatus(status)}`)
     }
     const { clock, logger } = this.#context
-    return new RemoteKeys({
+    const keys = new RemoteKeys({
       clock,
       logger,
       fetch,
@@ -166,6 +175,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       refreshMs: refreshSeconds * 1000,
       staleMsMax: staleSecondsMax * 1000,
     })
+    return keys
   }
 }
 

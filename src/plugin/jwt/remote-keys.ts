@@ -31,7 +31,8 @@ export class RemoteKeys implements KeySource {
   #keys: KeySet | null = null
   #fetchedMs = 0
   #lastFetchFailed = false
-  #triedMs = Number.NEGATIVE_INFINITY
+  /** No fetch begins before this time. */
+  #notBeforeMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
   fetchesTotal = 0
   failuresTotal = 0
@@ -51,6 +52,11 @@ export class RemoteKeys implements KeySource {
   stop(): void {
     this.#stopped = true
     this.#cancel()
+  }
+
+  /** Delays the next fetch, for a `Retry-After` header. */
+  postpone(delayMs: number): void {
+    this.#notBeforeMs = Math.max(this.#notBeforeMs, this.#options.clock.monotonic() + delayMs)
   }
 
   async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
@@ -84,8 +90,8 @@ export class RemoteKeys implements KeySource {
   #fetch(): Promise<void> {
     const now = this.#options.clock.monotonic()
     if (this.#fetching !== null) return this.#fetching
-    if (now - this.#triedMs < PAUSE_MS) return Promise.resolve()
-    this.#triedMs = now
+    if (now < this.#notBeforeMs) return Promise.resolve()
+    this.#notBeforeMs = now + PAUSE_MS
     this.#fetching = this.#fetchNow().finally(() => {
       this.#fetching = null
     })

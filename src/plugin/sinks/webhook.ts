@@ -3,7 +3,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../contract.ts'
-import { HttpClient } from '../http/client.ts'
+import { describeStatus, HttpClient, type HttpEnvironment } from '../http/client.ts'
 import { SinkCounts } from './counts.ts'
 import { EventFilter } from './filter.ts'
 import type { SinkOptions } from './options.ts'
@@ -36,9 +36,11 @@ export class WebhookSink implements EventPlugin, MetricSource {
   #sending: Promise<void> | null = null
   #cancel: (() => void) | null = null
   #failures = 0
+  /** The delay that the last response asked for. */
+  #retryAfterMs = 0
   #stopping = false
 
-  constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger) {
+  constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger, environment?: HttpEnvironment) {
     this.name = name
     this.#options = options
     this.#clock = clock
@@ -46,8 +48,14 @@ export class WebhookSink implements EventPlugin, MetricSource {
     this.#filter = new EventFilter(options)
     this.types = this.#filter.types
     this.#client = new HttpClient({
-      ...{ clock, url: options.url!, headers: options.headers },
-      ...{ deadlineMs: DEADLINE_MS, connectionsMax: 1, answerBytesMax: ANSWER_BYTES_MAX, cutsAnswers: true },
+      clock,
+      environment,
+      url: options.url!,
+      headers: options.headers,
+      deadlineMs: DEADLINE_MS,
+      connectionsMax: 1,
+      answerBytesMax: ANSWER_BYTES_MAX,
+      cutsAnswers: true,
     })
   }
 
@@ -108,11 +116,14 @@ export class WebhookSink implements EventPlugin, MetricSource {
   async #call(events: readonly BrokerEvent[]): Promise<boolean> {
     // The name stays the same until the batch is taken: who has seen it may leave it out.
     const body = JSON.stringify({ batch: `${this.#run}-${this.#batches}`, events })
+    this.#retryAfterMs = 0
     try {
-      const { status } = await this.#client.call(body)
+      const { status, outcome, retryAfterMs } = await this.#client.call(body)
+      this.#retryAfterMs = retryAfterMs
+      if (outcome === 'retry') throw new Error(`The webhook answered with ${describeStatus(status)}`)
       this.#batches++
       this.#failures = 0
-      if (status < 300) this.#counts.taken += events.length
+      if (outcome === 'ok') this.#counts.taken += events.length
       else {
         this.#counts.lost += events.length
         this.#logger.warn({ sink: this.name, status, events: events.length }, 'A webhook refuses events; they are lost')
@@ -131,6 +142,6 @@ export class WebhookSink implements EventPlugin, MetricSource {
   }
 
   #pauseMs(): number {
-    return Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** (this.#failures - 1))
+    return Math.max(this.#retryAfterMs, Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** (this.#failures - 1)))
   }
 }

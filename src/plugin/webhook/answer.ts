@@ -3,8 +3,8 @@ import { readGrant } from '../auth/granted.ts'
 import { isTenantName } from '../auth/identity.ts'
 import { isReasonCode } from '../auth-gate.ts'
 import type { AuthRequest, AuthResult, Identity, Permissions } from '../contract.ts'
-import type { HttpAnswer } from '../http/client.ts'
-import { UselessAnswer } from '../plugin-guard.ts'
+import { describeStatus, type HttpAnswer, isRedirect } from '../http/client.ts'
+import { RequestDeclined, UselessAnswer } from '../plugin-guard.ts'
 
 /** What the webhook answers to a CONNECT, as JSON: these keys and no others, so that a misspelt one widens nothing. */
 interface Answer {
@@ -28,14 +28,14 @@ const KEYS: ReadonlySet<string> = new Set<keyof Answer>([
  * @param checks what holds where the answer gives no permissions; null = it must give them
  */
 export function readAnswer(
-  { status, body }: HttpAnswer,
+  { status, outcome, body }: HttpAnswer,
   request: AuthRequest,
   nowMs: number,
   checks: ((identity: Omit<Identity, 'permissions'>) => Permissions) | null,
 ): AuthResult {
   if (status === 401) return { result: 'refused', reasonCode: 0x86, reason: 'bad user name or password' }
   if (status === 403) return { result: 'refused', reasonCode: 0x87, reason: 'not authorized' }
-  if (status >= 300) throw otherStatus(status)
+  if (outcome !== 'ok') throw otherStatus(status, outcome)
   const answer = parse(body)
   if (answer.result === 'refused') {
     const { reasonCode = 0x87, reason = 'not authorized' } = answer
@@ -65,18 +65,19 @@ export function readAnswer(
 }
 
 /** The answer to a check: `{ "allowed": true }`, or a status 403. Throws where it is neither. */
-export function readCheck({ status, body }: HttpAnswer): boolean {
+export function readCheck({ status, outcome, body }: HttpAnswer): boolean {
   if (status === 403) return false
-  if (status >= 300) throw otherStatus(status)
+  if (outcome !== 'ok') throw otherStatus(status, outcome)
   const { allowed } = objectOf(body)
   if (typeof allowed !== 'boolean') throw new UselessAnswer('the answer to a check needs "allowed": true or false')
   return allowed
 }
 
-/** From 500 on it is the webhook that fails, or what stands before it: then it is left alone for a while. */
-function otherStatus(status: number): Error {
-  const message = `the webhook answered with status ${status}`
-  return status >= 500 ? new Error(message) : new UselessAnswer(message)
+/** Only 502, 503 and 504 say that the service is down. Any other status may be about this one request. */
+function otherStatus(status: number, outcome: HttpAnswer['outcome']): Error {
+  const message = `the webhook answered with ${describeStatus(status)}`
+  if (status >= 502 && status <= 504) return new Error(message)
+  return outcome === 'rejected' || isRedirect(status) ? new UselessAnswer(message) : new RequestDeclined(message)
 }
 
 function parse(body: string): Answer {

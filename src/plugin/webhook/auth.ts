@@ -14,8 +14,8 @@ import type {
   SubscribeDecision,
 } from '../contract.ts'
 import { ExpiringMap } from '../expiring-map.ts'
-import { HttpClient } from '../http/client.ts'
-import { type GuardOptions, PluginGuard, UselessAnswer } from '../plugin-guard.ts'
+import { type HttpAnswer, HttpClient, type HttpEnvironment, isRedirect } from '../http/client.ts'
+import { type GuardOptions, PluginGuard, RequestDeclined, UselessAnswer } from '../plugin-guard.ts'
 import { readAnswer, readCheck } from './answer.ts'
 import type { AuthHttpOptions } from './options.ts'
 
@@ -48,14 +48,16 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   /** The last answers by an HMAC of what was asked, under a key that never leaves the process. */
   readonly #answers: ExpiringMap<AuthResult>
   readonly #checked: ExpiringMap<Remembered>
+  /** The status of each response whose `Retry-After` has not passed, by an HMAC of its caller. */
+  readonly #postponed: ExpiringMap<number>
   readonly #key = randomBytes(32)
   #cancel: () => void = () => {}
 
   /** @param guard with the deadline for an answer */
-  constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }) {
+  constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
     const { clock, deadlineMs } = guard
     const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
-    const common = { clock, headers, deadlineMs, connectionsMax, answerBytesMax: ANSWER_BYTES_MAX }
+    const common = { clock, environment, headers, deadlineMs, connectionsMax, answerBytesMax: ANSWER_BYTES_MAX }
     this.#options = options
     this.#clock = clock
     this.#guard = new PluginGuard('webhook', guard)
@@ -63,6 +65,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     this.#connects = new HttpClient({ ...common, url: url! })
     this.#checks = checkUrl === null ? null : new HttpClient({ ...common, url: checkUrl })
     this.#answers = new ExpiringMap(rememberedMax)
+    this.#postponed = new ExpiringMap(rememberedMax)
     this.#checked = new ExpiringMap(rememberedMax)
   }
 
@@ -79,12 +82,13 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const { whenDown, rememberSeconds } = this.#options
     const key = whenDown === 'remember' ? this.#keyOf(request) : ''
-    const asker = { tenant: DEFAULT_TENANT, clientId: request.clientId }
+    const asker = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
+    const caller = ['connect', request.username || request.clientId, request.address]
     return this.#guard.ask<AuthResult>(
       'connect',
       asker,
       async () => {
-        const answer = await this.#connects.call(JSON.stringify(questionOf(request)))
+        const answer = await this.#call(this.#connects, JSON.stringify(questionOf(request)), caller)
         const checks = this.#checks === null ? null : (who: Who) => this.#permissionsOf(who, request.clientId)
         const now = this.#clock.now()
         const result = readAnswer(answer, request, now, checks)
@@ -104,6 +108,21 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     if (this.#checks !== null) this.#checkGuard.collect(sink)
     const help = 'Answers of the webhook that are remembered.'
     sink.gauge('flockmq_auth_remembered', help, this.#answers.size + this.#checked.size)
+  }
+
+  /**
+   * Calls the webhook, unless it has told this caller to retry later. `Retry-After` binds only the caller who got it,
+   * so that one rate-limited user does not lock out the others.
+   */
+  async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpAnswer> {
+    const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
+    const postponed = this.#postponed.size === 0 ? undefined : this.#postponed.get(keyOf(), this.#clock.monotonic())
+    if (postponed !== undefined)
+      throw new RequestDeclined(`the webhook answered with status ${postponed}, and its Retry-After has not passed`)
+    const answer = await client.call(body)
+    if (answer.retryAfterMs > 0 && !isRedirect(answer.status))
+      this.#postponed.set(keyOf(), answer.status, this.#clock.monotonic() + answer.retryAfterMs)
+    return answer
   }
 
   #permissionsOf(who: Who, clientId: string): Permissions {
@@ -141,7 +160,9 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       'check',
       question,
       async () => {
-        const allowed = readCheck(await this.#checks!.call(text))
+        const allowed = readCheck(
+          await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
+        )
         // Connections remember a grant for the other half of the time: see #age.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs

@@ -44,6 +44,8 @@ interface Database {
   requests: { authorization: string | undefined; body: string }[]
   /** Answers from now on; 0: none. */
   status: number
+  headers: Record<string, string>
+  body: string
   until(count: number): Promise<void>
   hangUp(): void
 }
@@ -54,7 +56,7 @@ async function database(): Promise<Database> {
     const body = await text(request).catch(() => null)
     if (body === null) return // it gave up
     requests.push({ authorization: request.headers.authorization, body })
-    if (found.status !== 0) response.writeHead(found.status).end('a long story')
+    if (found.status !== 0) response.writeHead(found.status, found.headers).end(found.body)
     server.emit('taken')
   })
   server.listen(0, '127.0.0.1')
@@ -63,6 +65,8 @@ async function database(): Promise<Database> {
   const found: Database = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/write?db=x`,
     ...{ requests, status: 204, hangUp: () => server.closeAllConnections() },
+    headers: {},
+    body: 'a long story',
     until: async (count) => {
       while (requests.length < count) await once(server, 'taken')
     },
@@ -71,14 +75,19 @@ async function database(): Promise<Database> {
 }
 
 /** Periods and waits before another attempt are 10 ms; the 10 s for an answer are `answerMs`. */
-const quick = (answerMs: number): Clock => {
-  return { ...systemClock, after: (ms, callback) => systemClock.after(ms === 10_000 ? answerMs : 10, callback) }
+const quick = (answerMs: number, delays: number[]): Clock => {
+  const after: Clock['after'] = (ms, callback) => {
+    delays.push(ms)
+    return systemClock.after(ms === 10_000 ? answerMs : 10, callback)
+  }
+  return { ...systemClock, after }
 }
 
 function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) {
   const told: string[] = []
   const tell = (fields: object, message: string) => void told.push(`${message} ${JSON.stringify(fields)}`)
   const log: Logger = { debug() {}, info: tell, warn: tell, error: tell }
+  const delays: number[] = []
   let round = 0
   const source = {
     collect: (sink: MetricSink) => {
@@ -88,7 +97,7 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
   }
   const push = new InfluxPush({
     options: { url, token: 'secret', periodSeconds: 1 },
-    ...{ node: 'n1', reader: new MetricReader([source], log), clock: quick(answerMs), log },
+    ...{ node: 'n1', reader: new MetricReader([source], log), clock: quick(answerMs, delays), log },
   })
   push.start()
   ends.push(() => push.stop())
@@ -100,7 +109,7 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
     })
     return found
   }
-  return { push, told, count }
+  return { push, told, count, delays }
 }
 
 test('they are pushed each period, with the token, in requests of 5,000 lines', async () => {
@@ -139,6 +148,25 @@ test('what it refuses is lost, and counted', async () => {
   expect(refused.count('lost')).toBeGreaterThanOrEqual(4)
   expect(refused.count('sent')).toBe(0)
   expect(refused.told).toHaveLength(1)
+})
+
+test('a redirect is not a success, and Retry-After delays the next attempt', async () => {
+  const influx = Object.assign(await database(), { status: 302, headers: { location: '/login', 'retry-after': '77' } })
+  const { count, told, delays } = pushTo(influx.url)
+  await influx.until(2)
+  expect([count('sent'), count('lost')]).toEqual([0, 0])
+  expect(told).toEqual([expect.stringContaining('status 302 (redirects are not followed')])
+  expect(delays).toContain(77_000)
+})
+
+test('credentials that an error page repeats stay out of the log', async () => {
+  const influx = Object.assign(await database(), {
+    status: 404,
+    body: 'No /write?db=x&p=a%2Fb for me:hunter2, Token secret',
+  })
+  const { told } = pushTo(`${influx.url.replace('//', '//me:hunter2@')}&p=a%2Fb`)
+  await influx.until(2)
+  expect(told).toEqual([expect.stringContaining('No /write?db=x&p=******** for me:********, Token ********')])
 })
 
 test('one that does not answer in time is asked again', async () => {

@@ -1,0 +1,7 @@
+import type { HttpEnvironment } from '../plugin/http/client.ts'
+import { version } from './cli/version.ts'
+
+/** Returns the User-Agent and the proxy variables for this node's outgoing HTTP requests. */
+export function httpEnvironment(): HttpEnvironment {
+  return { userAgent: `flockmq/${version()}`, variables: process.env }
+}
