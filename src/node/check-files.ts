@@ -8,6 +8,7 @@ import { parseAclFile, parseUsersFile } from '../plugin/auth/users-file.ts'
 import { chooseAuth } from '../plugin/auth-choice.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { EventBus } from '../plugin/event-bus.ts'
+import { proxyFor } from '../plugin/http/proxy.ts'
 import {
   AUTH_SHAPE,
   BALANCER_SHAPE,
@@ -24,6 +25,7 @@ import { decodeText, describeFileError } from '../plugin/text-file.ts'
 import type { Config } from './config/index.ts'
 import { prepareDataFolder } from './folder/data-folder.ts'
 import { folderError } from './folder/folder-error.ts'
+import { httpEnvironment } from './http-environment.ts'
 
 const PATH_SHOWN_MAX = 200
 const CONTEXT = { clock: systemClock, logger: silentLogger }
@@ -44,6 +46,7 @@ export async function checkFiles(config: Config): Promise<string[]> {
   problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))
   problems.push(...(await checkCertificates('rpc', rpc.tls)))
   problems.push(...(await checkAuth(plugins)), ...(await checkModules(plugins)), ...(await checkSinks(plugins)))
+  problems.push(...(await checkOutgoingHttp(config)))
   return problems
 }
 
@@ -189,6 +192,28 @@ async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
     problems.push(
       ...(await attempt(`plugins.sinks.${name}`, () => makeSinks({ [name]: sink }, systemClock, silentLogger))),
     )
+  }
+  return problems
+}
+
+/** Validates the proxy variables that apply to the configured URLs. Nothing is contacted. */
+async function checkOutgoingHttp({ plugins, metrics }: Config): Promise<string[]> {
+  const urls = {
+    'metrics.influx.url': metrics.influx.url,
+    'plugins.authJwt.jwks': plugins.auth === 'jwt' ? plugins.authJwt.jwks : null,
+    'plugins.authHttp.url': plugins.auth === 'http' ? plugins.authHttp.url : null,
+    'plugins.authHttp.checkUrl': plugins.auth === 'http' ? plugins.authHttp.checkUrl : null,
+    ...Object.fromEntries(
+      Object.entries(plugins.sinks).map(([name, { type, url }]) => [
+        `plugins.sinks.${name}.url`,
+        type === 'webhook' ? url : null,
+      ]),
+    ),
+  }
+  const { variables } = httpEnvironment()
+  const problems: string[] = []
+  for (const [key, url] of Object.entries(urls)) {
+    if (isUrl(url)) problems.push(...(await attempt(key, () => proxyFor(new URL(url!), variables))))
   }
   return problems
 }

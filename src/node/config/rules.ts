@@ -33,6 +33,9 @@ export function checkRules(config: Config): string[] {
   for (const [name, sink] of Object.entries(config.plugins.sinks)) {
     problems.push(...checkSink(sink).map((problem) => `plugins.sinks.${name}.${problem}`))
   }
+  if (config.metrics.influx.url !== null && /[^ -~]/.test(config.metrics.influx.token ?? '')) {
+    problems.push('metrics.influx.token: must be ASCII, because it is sent in an HTTP header')
+  }
   for (const service of ['dist', 'inbox', 'retain'] as const) {
     const { replicas } = config[service]
     if (replicas % 2 === 0) problems.push(`${service}.replicas: ${replicas} is not allowed; must be 1, 3, 5, 7 or 9`)
