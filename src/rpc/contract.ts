@@ -219,6 +219,11 @@ export interface Peers extends MetricSource {
   bufferedBytes(to: HostId, kind: LinkKind): number
   linkState(to: HostId, kind: LinkKind): LinkState
   /**
+   * Whether the peer's host refuses a connection to its RPC port that is opened after this call. That means that its process
+   * has ended, unless a firewall or proxy rejects the connection. False for a peer that is connected, paused or unreachable.
+   */
+  refusesConnections(to: HostId): Promise<boolean>
+  /**
    * A caller has given up: where the link is held up it counts as broken, so that requests that {@link RequestChannel.lapses lapse}
    * are not carried out when the way is free again. Nothing else on the link is lost.
    */

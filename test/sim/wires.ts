@@ -127,7 +127,7 @@ export class Wires {
           }
           const accept = this.#listeners.get(to)
           if (accept === undefined || this.#blocked.has(`${from}>${to}`)) {
-            events.closed('refused')
+            events.closed(accept === undefined ? 'connect ECONNREFUSED' : 'refused')
             return
           }
           wire = this.#connect(from, to, events, accept)

@@ -33,6 +33,7 @@ import { Local } from './local.ts'
 import { collectLinks } from './metrics.ts'
 import { OutgoingLink } from './outgoing.ts'
 import type { Outlet } from './outlet.ts'
+import { PortProbe } from './port-probe.ts'
 
 interface Peer {
   address: string
@@ -50,6 +51,7 @@ export class LinkedPeers implements Peers {
   readonly #context: PeersContext
   readonly #incoming: IncomingLinks
   readonly #local: Local
+  readonly #probe: PortProbe
   readonly #peers = new Map<HostId, Peer>()
   /** Links that were refused, and have not been open since. */
   readonly #refused = new Set<string>()
@@ -87,6 +89,7 @@ export class LinkedPeers implements Peers {
     }
     this.#incoming = new IncomingLinks(this.#context)
     const { node, clock, defer } = options
+    this.#probe = new PortProbe(options.transport, clock)
     this.#local = new Local({ node, handlers, deadlines, nowMs: clock.monotonic, defer })
   }
 
@@ -200,6 +203,12 @@ export class LinkedPeers implements Peers {
   linkState(to: HostId, kind: LinkKind): LinkState {
     if (to === this.node) return 'open'
     return this.#peers.get(to)?.links.get(kind)?.state ?? 'idle'
+  }
+
+  async refusesConnections(to: HostId): Promise<boolean> {
+    const peer = this.#peers.get(to)
+    if (peer === undefined || this.#closed || this.linkState(to, 'raft') === 'open') return false
+    return await this.#probe.isRefused({ node: to, address: peer.address, kind: 'raft' })
   }
 
   watchLinks(watcher: LinkWatcher): () => void {

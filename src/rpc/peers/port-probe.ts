@@ -1,0 +1,42 @@
+import type { Clock } from '../../base/clock.ts'
+import type { DialTarget, LinkTransport } from '../link/transport.ts'
+
+/** A host that has not refused the connection within this time is listening, or unreachable. */
+const PROBE_MS = 300
+
+/** Checks whether a peer's host refuses connections to its RPC port, as it does after the process has died. */
+export class PortProbe {
+  readonly #transport: LinkTransport
+  readonly #clock: Clock
+  /** For each peer with a probe in flight, the callers that wait for the next probe. */
+  readonly #queued = new Map<string, ((refused: boolean) => void)[]>()
+
+  constructor(transport: LinkTransport, clock: Clock) {
+    this.#transport = transport
+    this.#clock = clock
+  }
+
+  /** Resolves with the result of a connection attempt that starts after this call. Concurrent callers share attempts. */
+  isRefused(target: DialTarget): Promise<boolean> {
+    return new Promise((resolve) => {
+      const queued = this.#queued.get(target.node)
+      if (queued === undefined) this.#probe(target, [resolve])
+      else queued.push(resolve)
+    })
+  }
+
+  #probe(target: DialTarget, callers: readonly ((refused: boolean) => void)[]): void {
+    const next: ((refused: boolean) => void)[] = []
+    this.#queued.set(target.node, next)
+    const finish = (refused: boolean) => {
+      cancel()
+      wire.close()
+      this.#queued.delete(target.node)
+      if (next.length > 0) this.#probe(target, next)
+      for (const resolve of callers) resolve(refused)
+    }
+    const cancel = this.#clock.after(PROBE_MS, () => finish(false))
+    const closed = (reason: string) => finish(reason.includes('ECONNREFUSED'))
+    const wire = this.#transport.dial(target, { connected: () => {}, packet: () => {}, closed })
+  }
+}
