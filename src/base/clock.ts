@@ -2,7 +2,7 @@ import { uptime } from 'node:os'
 
 /** Where time comes from. Machines get a `now` argument; only hosts hold a Clock. */
 export interface Clock {
-  /** Wall clock, milliseconds since 1970. May jump. */
+  /** Milliseconds since 1970: the wall clock, which may step, or cluster time on a `ClusterClock`. */
   now(): number
   /** Monotonic clock, milliseconds from an arbitrary start. Never goes back. */
   monotonic(): number
@@ -13,6 +13,20 @@ export interface Clock {
   suspendedMs?(): number
   /** Calls back once, `delayMs` later at the earliest. The returned function cancels it. */
   after(delayMs: number, callback: () => void): () => void
+  /** Present where `now` is not the wall clock. See {@link wallClock}. */
+  readonly system?: Clock
+  /** Present where `now` is not the wall clock. See {@link toWallMs}. */
+  toWallMs?(timeMs: number): number
+}
+
+/** The wall clock behind `clock`, for what is defined by the calendar, such as the validity of a token or certificate. */
+export function wallClock(clock: Clock): Clock {
+  return clock.system ?? clock
+}
+
+/** Converts a reading of `clock.now` to wall-clock time, for display. */
+export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number {
+  return clock.toWallMs?.(timeMs) ?? timeMs
 }
 
 /** Where randomness comes from: seeded in the simulator. */

@@ -1,3 +1,4 @@
+import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { InboxSubscription, Owner } from '../../inbox/index.ts'
@@ -356,7 +357,8 @@ export class Control implements Registered, ClaimedConnection {
     const { clock } = this.#front
     const settings = this.#front.settings.of(result.identity.tenant)
     const { expiresAtMs = null } = result.identity
-    const untilMs = expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - clock.now()
+    const untilMs =
+      expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
     this.end({ type: 'authenticated', result, settings, assignedClientId, untilMs })
   }
 

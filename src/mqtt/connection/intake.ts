@@ -4,7 +4,9 @@
  * Hot path: a QoS 0 PUBLISH to plain local subscribers takes no allocation here; consecutive ones with the same targets
  * go on as one range of bytes (0.07 instead of 0.19 us a message, bench: `pairs`, `fan-out`).
  */
+
 import { isUtf8 } from 'node:buffer'
+import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { Message, QoS } from '../../base/message.ts'
@@ -352,7 +354,7 @@ export class Intake {
     const { topic, properties } = publication
     const given = decodeForwarded(properties)
     const { user } = session.identity!
-    const timeMs = this.#front.clock.now()
+    const timeMs = wallClock(this.#front.clock).now()
     const { userProperties: before = [] } = given
     const after = plugin.userProperties({ tenant, clientId, user, topic, timeMs, userProperties: before })
     if (after === null) return

@@ -127,7 +127,7 @@ class Reader {
   /** False where a newer one of the topic was told already. */
   tellRetained(message: Message): boolean {
     if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false
-    return this.#sink.send('retained', showMessage(message, this.#clock.now(), true))
+    return this.#sink.send('retained', showMessage(message, this.#clock, true))
   }
 
   #take(message: Message): void {
@@ -142,7 +142,7 @@ class Reader {
       return
     }
     this.#left -= Math.max(1, message.payload.length / SHARE_BYTES)
-    this.#sink.send('message', showMessage(message, this.#clock.now(), true))
+    this.#sink.send('message', showMessage(message, this.#clock, true))
   }
 
   async #tellDropped(): Promise<void> {

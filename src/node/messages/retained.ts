@@ -44,14 +44,14 @@ export class Retained {
     payload: boolean,
   ): Promise<{ messages: ShownMessage[]; next: string | null }> {
     const { messages, next } = await this.#page(tenant, query)
-    const nowMs = this.#parts.clock.now()
-    return { messages: messages.map((message) => showMessage(message, nowMs, payload)), next }
+    const { clock } = this.#parts
+    return { messages: messages.map((message) => showMessage(message, clock, payload)), next }
   }
 
   async get(tenant: TenantId, topic: string): Promise<ShownMessage> {
     const message = await this.#parts.retain.get(tenant, topic)
     if (message === null) throw new BrokerError('NOT_FOUND', `No message is retained for ${quote(topic)}`)
-    return showMessage(message, this.#parts.clock.now(), true)
+    return showMessage(message, this.#parts.clock, true)
   }
 
   /** As a PUBLISH with RETAIN does, for later subscribers only. */

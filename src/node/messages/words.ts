@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { type Clock, toWallMs } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
@@ -143,14 +144,14 @@ export interface ShownMessage extends GivenMessage {
 }
 
 /** Without `payload`: what one may know who may not read messages. `expirySeconds` is what is left. */
-export function showMessage(message: Message, nowMs: number, payload: boolean): ShownMessage {
+export function showMessage(message: Message, clock: Clock, payload: boolean): ShownMessage {
   const { topic, qos, retain, publisher, timestamp } = message
-  const expirySeconds = remainingExpirySeconds(message, nowMs)
+  const expirySeconds = remainingExpirySeconds(message, clock.now())
   return {
     topic,
     ...(payload ? showBytes('payload', message.payload) : {}),
     bytes: message.payload.length,
-    ...{ qos, retain, time: new Date(hlcToMs(timestamp)).toISOString() },
+    ...{ qos, retain, time: new Date(toWallMs(clock, hlcToMs(timestamp))).toISOString() },
     ...(expirySeconds === NO_EXPIRY ? {} : { expirySeconds }),
     ...(payload && message.properties.length > 0 ? showProperties(decodeForwarded(message.properties)) : {}),
     ...(publisher === '' ? {} : { clientId: publisher }),

@@ -74,7 +74,7 @@ export class Sessions {
     ])
     const { known, next } = mergePages({ open, stored }, limit)
     if (connected) await this.#addHeads(tenant, known)
-    return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id))), next, silent }
+    return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id), this.#options.clock)), next, silent }
   }
 
   /** Throws NOT_FOUND where nobody knows the client. */
@@ -86,7 +86,7 @@ export class Sessions {
     if (known.open !== null) await this.#addHeads(tenant, [known])
     else known.head = await inbox.head(keyOf(tenant, client))
     if (known.open === null && known.head === null) throw unknown(client, silent)
-    return sessionOf(known, (id) => names.of(id))
+    return sessionOf(known, (id) => names.of(id), this.#options.clock)
   }
 
   /** Ends the connection; with `remove` the stored session too. */

@@ -1,9 +1,9 @@
-import { type Clock, type Random, randomName } from '../../base/clock.ts'
+import { type Clock, type Random, randomName, toWallMs } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { whoHasMost } from '../../base/most.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
-import type { EventBus } from '../../plugin/index.ts'
+import type { BrokerEvent, EventBus } from '../../plugin/index.ts'
 import type { Control, Question } from '../cluster/control.ts'
 import type { Everywhere, SilentNode } from '../cluster/everywhere.ts'
 import { without } from './sessions.ts'
@@ -96,7 +96,7 @@ export class Traces {
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
     const info: TraceInfo = { id: randomName(random, ID_LETTERS), until, ...wish }
     const { answers, silent } = await everywhere.ask({ ask: 'trace-begin', tenant, info })
-    if (answers.length > 0) return { ...info, silent }
+    if (answers.length > 0) return { ...this.#shown(info), silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
   }
 
@@ -106,10 +106,11 @@ export class Traces {
       tenant,
     })
     const traces = new Map(answers.flatMap(({ answer }) => answer.traces.map((info) => [info.id, info])))
-    return { traces: [...traces.values()].sort((a, b) => (a.until < b.until ? -1 : 1)), silent }
+    const sorted = [...traces.values()].sort((a, b) => (a.until < b.until ? -1 : 1))
+    return { traces: sorted.map((info) => this.#shown(info)), silent }
   }
 
-  /** What all nodes have heard, in the order of their clocks. */
+  /** What all nodes have heard, in the order of cluster time. */
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { everywhere, clock } = this.#options
     const read = readCursor(after)
@@ -127,11 +128,12 @@ export class Traces {
     const page = heard.slice(0, limit)
     for (const { node, event } of page) read[node.id] = Math.max(read[node.id] ?? 0, event.sequence)
     const events = page.map(({ node, event: { timeMs, sequence: _, ...event } }): ShownEvent => {
-      return { time: new Date(timeMs).toISOString(), node: node.name, ...event }
+      return { time: new Date(toWallMs(clock, timeMs)).toISOString(), node: node.name, ...event }
     })
     const told = answers.filter(({ node }) => page.some((each) => each.node === node))
     const lost = told.reduce((sum, { answer }) => sum + answer.lost, 0)
-    return { ...info, events, lost, next: isOver && page.length < limit ? null : writeCursor(read), silent }
+    const next = isOver && page.length < limit ? null : writeCursor(read)
+    return { ...this.#shown(info), events, lost, next, silent }
   }
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
@@ -139,6 +141,11 @@ export class Traces {
     const { answers, silent } = await this.#options.everywhere.ask<{ ended: boolean }>(question)
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)
+  }
+
+  /** Between nodes `until` is in cluster time. The caller gets it in wall-clock time. */
+  #shown(info: TraceInfo): TraceInfo {
+    return { ...info, until: new Date(toWallMs(this.#options.clock, Date.parse(info.until))).toISOString() }
   }
 
   // --- this node's part
@@ -154,7 +161,8 @@ export class Traces {
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
     const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now() })
-    const unlisten = events.add(trace)
+    const report = (event: BrokerEvent) => trace.report({ ...event, timeMs: clock.now() })
+    const unlisten = events.add({ name: trace.name, types: trace.types, report })
     let cancel = clock.after(leftMs, () => {
       unlisten()
       cancel = clock.after(KEPT_MS, () => this.#running.delete(id))

@@ -1,4 +1,5 @@
 /** Sessions as operators see them, made of what nodes and ranges tell: pure. */
+import { type Clock, toWallMs } from '../../base/clock.ts'
 import { compareTexts } from '../../base/text-order.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
@@ -140,14 +141,18 @@ export function addOpen(known: Known, session: OpenSession, node: string): void 
 const PROTOCOLS = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
 /** @param nameOf a node's name by its id */
-export function sessionOf({ client, open, node, head }: Known, nameOf: (id: string) => string): SessionInfo {
-  if (open === null) return storedSession(head!, nameOf)
+export function sessionOf(
+  { client, open, node, head }: Known,
+  nameOf: (id: string) => string,
+  clock: Pick<Clock, 'toWallMs'> = {},
+): SessionInfo {
+  if (open === null) return storedSession(head!, nameOf, clock)
   const { user, address, protocol, persistent, keepAliveSeconds, expirySeconds, subscriptions, inFlight } = open
   // What waits at the connection has left the queue's list, not the queue: it is counted there until it is acknowledged.
   const queued = persistent ? head : null
   return {
     ...{ client, state: 'online', node, user, address, protocol: PROTOCOLS[protocol] },
-    ...{ connectedAt: timeOf(open.connectedAtMs), disconnectedAt: null },
+    ...{ connectedAt: timeOf(clock, open.connectedAtMs), disconnectedAt: null },
     ...{ persistent, keepAliveSeconds, expirySeconds, subscriptions },
     queuedMessages: persistent ? (queued?.queuedMessages ?? null) : open.waitingMessages,
     queuedBytes: persistent ? (queued?.queuedBytes ?? null) : open.waitingBytes,
@@ -155,18 +160,18 @@ export function sessionOf({ client, open, node, head }: Known, nameOf: (id: stri
   }
 }
 
-function storedSession(head: InboxHead, nameOf: (id: string) => string): SessionInfo {
+function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: Pick<Clock, 'toWallMs'>): SessionInfo {
   const { inbox: client, user, address, protocol, expirySeconds, subscriptions, queuedMessages, queuedBytes } = head
   const node = head.node === null ? null : nameOf(head.node)
   return {
     ...{ client, state: node === null ? 'offline' : 'online', node, user, address, protocol: PROTOCOLS[protocol] },
-    ...{ connectedAt: null, disconnectedAt: head.detachedAtMs === null ? null : timeOf(head.detachedAtMs) },
+    ...{ connectedAt: null, disconnectedAt: head.detachedAtMs === null ? null : timeOf(clock, head.detachedAtMs) },
     ...{ persistent: true, keepAliveSeconds: null, expirySeconds, subscriptions },
     ...{ queuedMessages, queuedBytes, inFlight: node === null ? 0 : null },
     ...{ bytesIn: null, bytesOut: null, lost: null },
   }
 }
 
-function timeOf(ms: number): string {
-  return new Date(ms).toISOString()
+function timeOf(clock: Pick<Clock, 'toWallMs'>, ms: number): string {
+  return new Date(toWallMs(clock, ms)).toISOString()
 }
