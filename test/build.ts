@@ -4,6 +4,7 @@ import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 
 const MAIN = resolve('build/main.js')
+const TYPES = resolve('build/types/plugin/contract.d.ts')
 const FLEET = resolve('build/dev/bench/kv/process.js')
 const MODULES = resolve('build/dev/src')
 const CLUSTER = resolve('build/dev/deploy/local/main.js')
@@ -16,6 +17,11 @@ const LOCK_MS_MAX = 60_000
  */
 export function builtMain(): Promise<string> {
   return built(MAIN, ['.build.js'], ['src'])
+}
+
+/** Builds the type declarations that the package exports, if a source is newer. */
+export async function builtTypes(): Promise<void> {
+  await built(TYPES, [...compiler('tsconfig.json'), '--declaration', '--emitDeclarationOnly'], ['src'])
 }
 
 /** The path of a process of the fleet in `bench/kv`, with all that it needs. */

@@ -1,0 +1,137 @@
+/** The content of the data directories in `released/`, and the code that makes the release write them. */
+import { execFileSync } from 'node:child_process'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { Client, type ConnectOptions, NEVER } from './client.ts'
+import { type Installation, type RunningNode, until } from './installation.ts'
+
+export const ENGINES = ['rocksdb', 'lmdb'] as const
+export const archiveOf = (engine: string) => `test/compat/released/${engine}.tar.gz`
+
+export const numbered = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}${i + 1}`)
+
+export const QUEUED = numbered('message-', 20)
+export const JOBS = numbered('job-', 6)
+export const GROUPS = { shared: '$share/workers/shared/#', ordered: '$oshare/workers/ordered/#' }
+/** The engines store a large value once when eight or more queues share it. */
+export const FAN_OUT = { clients: numbered('fan-out-', 9), payload: 'x'.repeat(600) }
+export const BINARY = Buffer.from(Array.from({ length: 256 }, (_, i) => i))
+export const PROPERTIES = {
+  contentType: 'text/plain',
+  responseTopic: 'replies/1',
+  correlationData: Buffer.from('correlation'),
+  userProperties: { unit: '°C' },
+}
+export const TENANT_SETTINGS = { maximumQos: 1, queueMessagesMax: 123, connectionsMax: 1, retainTopicsMax: 50 }
+/** Packet ids of the QoS 2 and QoS 1 deliveries that `in-flight` has not completed. */
+export const IN_FLIGHT = { released: 2, unreceived: 3, unacknowledged: 4 }
+/** Packet id of the QoS 2 publish for which `qos2-sender` has the PUBREC and has not sent PUBREL. */
+export const UNRELEASED = 7
+const CENTURY_SECONDS = 100 * 365 * 86_400
+
+/**
+ * The release writes with its clock set back to 2020. So the data is in the past on every machine, and anything in it
+ * that could expire fails the test from the first day.
+ */
+const OLD_CLOCK = `const now = Date.now; Date.now = () => now() - ${Date.now() - Date.UTC(2020, 0)}`
+/** RocksDB writes the host name into its table files, so the release runs under a made-up one. */
+const ANONYMOUS = {
+  prefix: ['unshare', '--user', '--map-root-user', '--uts', 'sh', '-c', 'hostname fixture && exec "$@"', 'sh'],
+  env: { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(OLD_CLOCK)}` },
+}
+
+/** The first run ends with a clean stop and the second with SIGKILL, so the data is in both tables and the log. */
+export async function recordDataDirectory(release: Installation, engine: string, data: string): Promise<void> {
+  for (const [write, signal] of [
+    [writeSessions, 'SIGTERM'],
+    [writeInFlightState, 'SIGKILL'],
+  ] as const) {
+    const node = await release.start(data, [`store.engine=${engine}`, 'node.name=fixture'], ANONYMOUS)
+    await node.ready()
+    await write(node, (...args) => release.output([...args, '--data', data]))
+    await node.process.stop(signal)
+  }
+  // The pid file holds the boot id of the machine, and LMDB's lock file is shared memory.
+  for (const file of ['flockmq.pid', 'store/lmdb/lock.mdb']) rmSync(join(data, file), { force: true })
+  for (const entry of readdirSync(data, { recursive: true, withFileTypes: true })) {
+    const content = entry.isFile() ? readFileSync(join(entry.parentPath, entry.name)) : Buffer.alloc(0)
+    const path = [dirname(data), release.root].find((each) => content.includes(each))
+    if (path !== undefined) throw new Error(`${entry.name} contains the local path ${path}`)
+  }
+  const neutral = ['--owner=0', '--group=0', '--numeric-owner', '--sort=name', '--mtime=2020-01-01']
+  execFileSync('tar', [...neutral, '-czf', archiveOf(engine), '-C', data, '.'])
+}
+
+type Command = (...args: string[]) => Promise<string>
+
+async function writeSessions(node: RunningNode, flockmq: Command): Promise<void> {
+  await flockmq('settings', 'set', '--all-tenants', `sessionExpirySecondsMax=${NEVER}`)
+  await flockmq('settings', 'set', 'acme', ...Object.entries(TENANT_SETTINGS).map((entry) => entry.join('=')))
+  await flockmq('traffic', 'set', 'gold', '--tag', 'premium')
+  await flockmq('retained', 'set', '--tenant', 'acme', 'retained/plain', 'of acme')
+
+  const subscribeOffline = async (clientId: string, filter: string, options: ConnectOptions = {}) => {
+    const client = await Client.connect(node.mqttPort, clientId, options)
+    await client.subscribe(filter, 2, { subscriptionIdentifier: 42 })
+    await client.disconnect()
+  }
+  await subscribeOffline('queue-v5', 'queue/+')
+  await subscribeOffline('queue-v3', 'queue/#', { protocolVersion: 4 })
+  await subscribeOffline('qos2-watcher', 'qos2')
+  await subscribeOffline('will-watcher', 'wills/#')
+  for (const clientId of FAN_OUT.clients) await subscribeOffline(clientId, 'fan-out')
+  for (const [name, filter] of Object.entries(GROUPS)) {
+    for (const clientId of numbered(`${name}-`, 2)) await subscribeOffline(clientId, filter)
+  }
+
+  const publisher = await Client.connect(node.mqttPort, 'publisher', { clean: true })
+  for (const payload of QUEUED.slice(0, 10)) await publisher.publish('queue/a', payload, { properties: PROPERTIES })
+  await publisher.publish('fan-out', FAN_OUT.payload)
+  for (const name of Object.keys(GROUPS)) for (const job of JOBS) await publisher.publish(`${name}/jobs`, job)
+  const properties = { ...PROPERTIES, messageExpiryInterval: CENTURY_SECONDS }
+  await publisher.publish('retained/binary', BINARY, { retain: true, qos: 2, properties })
+  for (const name of ['plain', 'deleted']) await publisher.publish(`retained/${name}`, 'old', { retain: true })
+  await publisher.disconnect()
+}
+
+async function writeInFlightState(node: RunningNode): Promise<void> {
+  const connect = (clientId: string, options?: ConnectOptions) => Client.connect(node.mqttPort, clientId, options)
+  const publisher = await connect('publisher', { clean: true })
+  for (const payload of QUEUED.slice(10)) await publisher.publish('queue/a', payload, { qos: 2 })
+  await publisher.publish('retained/plain', 'new', { retain: true })
+  await publisher.publish('retained/deleted', '', { retain: true })
+
+  const receiver = await connect('in-flight')
+  await receiver.subscribe('in-flight', 2)
+  for (const [name, packetId] of Object.entries(IN_FLIGHT)) {
+    await publisher.publish('in-flight', name, { qos: name === 'unacknowledged' ? 1 : 2 })
+    const { messageId } = await receiver.next('publish')
+    if (messageId !== packetId) throw new Error(`The delivery "${name}" has packet id ${messageId}, not ${packetId}`)
+  }
+  receiver.send({ cmd: 'pubrec', messageId: IN_FLIGHT.released })
+  await receiver.next('pubrel')
+
+  const sender = await connect('qos2-sender')
+  sender.send({
+    cmd: 'publish',
+    topic: 'qos2',
+    payload: 'once',
+    qos: 2,
+    retain: false,
+    dup: false,
+    messageId: UNRELEASED,
+  })
+  await sender.next('pubrec')
+
+  const will = (name: string, willDelayInterval = 0) =>
+    ({ topic: `wills/${name}`, payload: Buffer.from(name), qos: 1, properties: { willDelayInterval } }) as const
+  await (await connect('will-withdrawn', { will: will('withdrawn') })).disconnect()
+  ;(await connect('will-delayed', { will: will('delayed', CENTURY_SECONDS) })).drop()
+  await until('will-delayed to be offline', async () => {
+    const session = await node.call<{ state: string }>('GET', '/tenants/default/sessions/will-delayed')
+    return session.state === 'offline'
+  })
+  // These two are still connected when the node is killed.
+  await connect('will-persistent', { will: will('persistent') })
+  await connect('will-clean', { will: will('clean'), clean: true })
+}

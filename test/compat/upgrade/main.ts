@@ -1,0 +1,92 @@
+/** `npm run upgrade-test`: a rolling upgrade from the release to the current build, under load. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Command, Option } from 'commander'
+import { Installation, killAll, until } from '../installation.ts'
+import { obtainRelease, RELEASE } from '../release.ts'
+import { Cluster, NODES } from './cluster.ts'
+import { Workload } from './workload.ts'
+
+const VIOLATIONS_SHOWN = 30
+
+const options = new Command('npm run upgrade-test --')
+  .description(`Upgrade three nodes of ${RELEASE} to the current build, one at a time, under load.`)
+  .option('--from <dir>', `use the built release in this directory (default: build ${RELEASE} from git)`)
+  .addOption(new Option('--engine <name>', 'storage engine').choices(['auto', 'rocksdb', 'lmdb']).default('auto'))
+  .option('--kill', 'stop each node with SIGKILL instead of SIGTERM')
+  .parse()
+  .opts<{ from?: string; engine: string; kill?: boolean }>()
+
+const report = (text: string) => console.log(`${(performance.now() / 1000).toFixed(0).padStart(4)} s  ${text}`)
+
+async function upgrade(release: Installation, cluster: Cluster, workload: Workload): Promise<string[]> {
+  const current = new Installation('.')
+  await Promise.all(NODES.map((node) => cluster.start(node, release)))
+  await cluster.healthy()
+  await workload.start()
+  await workload.exercise()
+  report(`Three nodes of ${RELEASE} are under load`)
+
+  const found: string[] = []
+  // The second node goes back once: that must work until the last node is upgraded.
+  for (const [node, build] of [
+    [0, current],
+    [1, current],
+    [1, release],
+    [1, current],
+    [2, current],
+  ] as const) {
+    await workload.beforeStop(node)
+    await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
+    await cluster.start(node, build)
+    await cluster.healthy()
+    await workload.exercise()
+    for (const { feature, open, lacking } of await cluster.gates(node)) {
+      if (open && lacking.length > 0) found.push(`The gate ${feature} is open, but ${lacking} cannot use it`)
+    }
+    report(`n${node + 1} ${build === current ? 'upgraded' : 'rolled back'}: ${workload.summary()}`)
+  }
+
+  for (const node of NODES) {
+    await until(`all feature gates to open on n${node + 1}`, async () =>
+      (await cluster.gates(node)).every(({ open }) => open),
+    )
+  }
+  report(`All feature gates are open: ${(await cluster.gates(0)).map(({ feature }) => feature).join(', ')}`)
+  await workload.exercise()
+  found.push(...(await workload.finish()))
+  workload.stop()
+  for (const node of NODES) {
+    await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
+    const { code, stdout, stderr } = await current.run(['check', cluster.dataOf(node)])
+    if (code !== 0) found.push(`flockmq check failed on n${node + 1}: ${stdout}${stderr}`)
+  }
+  return found
+}
+
+const scratch = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void killAll().then(() => process.exit(1)))
+let failures: string[]
+try {
+  const release = obtainRelease(options.from, scratch)
+  // The offline subscriber's queue must hold the whole run, also on a slow machine.
+  const cluster = await Cluster.create(scratch, [
+    `store.engine=${options.engine}`,
+    'tenants.default.queueMessagesMax=1000000',
+  ])
+  const workload = new Workload(cluster.mqttPorts)
+  failures = await upgrade(release, cluster, workload).finally(() => workload.stop())
+  report(workload.summary())
+} catch (error) {
+  failures = [(error as Error).message]
+}
+await killAll()
+if (failures.length === 0) {
+  rmSync(scratch, { recursive: true, force: true })
+  console.log('PASSED: no acknowledged message was lost or reordered, and no QoS 2 message was duplicated')
+} else {
+  console.error(failures.slice(0, VIOLATIONS_SHOWN).join('\n'))
+  console.error(`FAILED with ${failures.length} problem(s). Logs and data directories are in ${scratch}`)
+  process.exitCode = 1
+}
