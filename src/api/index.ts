@@ -111,9 +111,11 @@ function warnOfExposure({ host, tls, tokens, log }: ApiOptions): void {
 function addProbes(server: FastifyInstance, { health }: ApiOptions, exposition: Exposition): void {
   // Load balancers and supervisors hold no token.
   server.get('/healthz', guarded('anybody'), () => ({ status: 'ok' }))
-  server.get('/readyz', guarded('anybody'), (_request, reply) => {
-    const { ready, reasons } = health()
-    return reply.code(ready ? 200 : 503).send({ ready, reasons })
+  server.get('/readyz', guarded('anybody'), ({ query }, reply) => {
+    const current = health()
+    // HAProxy's `disable-on-404` keeps a server's connections open on 404, and on no other status.
+    const keepsClients = current.draining === true && (query as { draining?: unknown }).draining === '404'
+    return reply.code(current.ready ? 200 : keepsClients ? 404 : 503).send(current)
   })
   server.get('/metrics', guarded({ path: '/metrics', role: 'read' }), async (_request, reply) => {
     return reply.type(exposition.contentType).send(await exposition.render())

@@ -28,8 +28,9 @@ export const PROBES: readonly Probe[] = [
   {
     url: '/readyz',
     role: null,
-    summary: 'Says whether this node serves, and what keeps it from that: 200 or 503.',
-    content: ofJson({ ready: { type: 'boolean' }, reasons }),
+    summary:
+      'Reports whether to send clients to this node: 200 (possibly degraded) or 503. With ?draining=404, a draining node responds 404.',
+    content: ofJson({ ready: { type: 'boolean' }, degraded: { type: 'boolean' }, draining: { const: true }, reasons }),
   },
   {
     url: '/metrics',

@@ -1,10 +1,11 @@
 import { type ApiOptions, startApi } from '../api/index.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
-import type { Health } from '../base/health.ts'
+import { type Health, healthFrom } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { MqttServer } from '../mqtt/index.ts'
 import type { startPlugins } from '../plugin/host.ts'
 import { brokerAccess } from './broker-access.ts'
+import { recordAddresses } from './cluster/address-book.ts'
 import { ClusterNode, endWithoutCluster } from './cluster/cluster-node.ts'
 import { clusterRoutes } from './cluster/routes.ts'
 import type { Config } from './config/index.ts'
@@ -62,6 +63,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     dissolve: async () => (await opened).dissolve(),
   })
   stops.push(() => cluster.stop())
+  const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
+  stops.push(async () => stopRecording())
 
   const fatal = (error: Error) => endAfterDiskFailure(error, context)
   const ranges = new RangeNode({
@@ -101,6 +104,9 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     : null
   connections = () => mqtt?.connections ?? 0
   const listening = (await mqtt?.start()) ?? []
+  // The API stops after the clients have left. A balancer that loses its health check would cut them first.
+  let stopApi = async () => {}
+  stops.push(() => stopApi())
   stops.push(async () => mqtt?.stop(clientsMsMax(config)))
   plugins.serve(brokerAccess(services.parts, clock))
 
@@ -110,16 +116,11 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const status = () => ({
     ...{ name: config.node.name, hostId, version: context.version, connections: connections() },
     ...{ tags: config.node.tags, cluster: cluster.summary(), listeners, health: health() },
+    tolerance: ranges.readiness.tolerance(),
   })
   cluster.control.serve(status)
-  let depart = () => {}
-  const left = new Promise<void>((resolve) => {
-    depart = () => {
-      cluster.leave()
-      resolve()
-    }
-  })
-  const desk = openDesk(cluster, ranges, { clock, log, depart: () => depart() })
+  const { left, depart } = departureOf(cluster)
+  const desk = openDesk(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
   const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
   const upkeep = openUpkeep({ ...parts, log, placesFor: rebalance.placesFor })
@@ -142,7 +143,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     handshakeLog: clientsLog,
   })
   apiMetrics = api.metrics
-  stops.push(() => api.stop())
+  stopApi = () => api.stop()
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   desk.departure.start()
@@ -156,6 +157,18 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   return { listeners, health, metrics, left, stop }
 }
 
+/** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */
+function departureOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
+  let depart = () => {}
+  const left = new Promise<void>((resolve) => {
+    depart = () => {
+      cluster.leave()
+      resolve()
+    }
+  })
+  return { left, depart }
+}
+
 function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 'tokens' | 'probesOnly'> {
   const { host, port, tls } = config.api
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
@@ -164,11 +177,10 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
 function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
-  const away = ranges.keeper.draining ? [{ part: 'node', message: 'It is drained: clients go to other nodes' }] : []
-  return {
-    ready: ready && waiting.length + away.length === 0,
-    reasons: [...cluster.clocks(), ...waiting, ...away, ...reasons],
-  }
+  const all = [...cluster.clocks(), ...waiting, ...reasons]
+  if (!ranges.keeper.draining) return healthFrom(ready && waiting.length === 0, all)
+  const drained = { part: 'node', message: 'It is drained: clients go to other nodes' }
+  return { ...healthFrom(false, [drained, ...all]), draining: true }
 }
 
 function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {

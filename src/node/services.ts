@@ -1,5 +1,5 @@
 import type { Clock, Random } from '../base/clock.ts'
-import type { Health, HealthReason } from '../base/health.ts'
+import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
@@ -33,6 +33,7 @@ import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import { retainedPortions, storedPortions } from './metrics/stored.ts'
 import { NodeRoutes } from './node-routes.ts'
+import type { Readiness } from './ranges/readiness.ts'
 import { joinQuotas } from './tenants/quota-exchange.ts'
 import { tellRoutes } from './told.ts'
 import { Wills } from './wills.ts'
@@ -110,6 +111,8 @@ export interface RangeHome extends MetricSource {
   /** Of the replicas of `dist` here. Absent: no other node can have any. */
   matchLeases?: MatchLeases
   health(): HealthReason[]
+  /** Compares this node with the others. Absent for a standalone store, which is ready unless it has a fault. */
+  readiness?: Pick<Readiness, 'require' | 'health'>
   close(): Promise<void>
   /** Nothing that was opened is served, and nothing is written again. */
   abandon(): void
@@ -166,6 +169,8 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
     reservedTopics: plugins.reservedTopics,
   })
   const needsRoutes = options.matches ?? true
+  const loading = () => (!needsRoutes || dist.ready() ? [] : [{ part: 'dist', message: 'Routes are being loaded' }])
+  ranges.readiness?.require(loading)
   const nodes = new NodeRoutes({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   inbox.start(wills)
@@ -186,7 +191,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
   ]
   return {
     parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
-    health: () => healthOf(ranges, needsRoutes ? dist : null),
+    health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
     portions,
     stored,
     storedByTenant: () => storedByTenant(ranges, inbox.stored, retain),
@@ -263,12 +268,8 @@ function joinFrontEnds(
   }
 }
 
-/** @param dist null: its routes are not needed here */
-function healthOf(ranges: RangeHome, dist: DistService | null): Health {
-  const reasons = ranges.health()
-  const ready = dist?.ready() ?? true
-  if (!ready) reasons.push({ part: 'dist', message: 'Routes are being loaded' })
-  return { ready: ready && reasons.length === 0, reasons }
+function standaloneHealth(reasons: HealthReason[]): Health {
+  return healthFrom(reasons.length === 0, reasons)
 }
 
 function storedByTenant(ranges: RangeHome, stored: StoredTenants, retain: Retain) {

@@ -9,13 +9,13 @@ import { recordingLogger } from '../plugin/helpers.ts'
 import { openTestApi } from './helpers.ts'
 
 const { lines, ...log } = recordingLogger()
-let health: Health = { ready: true, reasons: [] }
+let health: Health = { ready: true, degraded: false, reasons: [] }
 let api: Api | null = null
 
 afterEach(async () => {
   await api?.stop()
   api = null
-  health = { ready: true, reasons: [] }
+  health = { ready: true, degraded: false, reasons: [] }
   lines.length = 0
 })
 
@@ -31,11 +31,11 @@ async function get(path: string, headers: Record<string, string> = {}): Promise<
 test('health and readiness', async () => {
   await start()
   expect(await get('/healthz')).toEqual({ status: 200, body: '{"status":"ok"}' })
-  expect(await get('/readyz')).toEqual({ status: 200, body: '{"ready":true,"reasons":[]}' })
-  health = { ready: false, reasons: [{ part: 'range r1', message: 'no quorum' }] }
+  expect(await get('/readyz')).toEqual({ status: 200, body: '{"ready":true,"degraded":false,"reasons":[]}' })
+  health = { ready: false, degraded: false, reasons: [{ part: 'range r1', message: 'no quorum' }] }
   expect(await get('/readyz')).toEqual({
     status: 503,
-    body: '{"ready":false,"reasons":[{"part":"range r1","message":"no quorum"}]}',
+    body: '{"ready":false,"degraded":false,"reasons":[{"part":"range r1","message":"no quorum"}]}',
   })
   expect((await get('/healthz')).status).toBe(200)
   expect((await get('/nothing')).status).toBe(404)
@@ -151,4 +151,16 @@ test('who scrapes while a scrape is under way gets the same answer', async () =>
   expect(exposition.render()).toBe(first)
   await first
   expect(exposition.render()).not.toBe(first)
+})
+
+test('a degraded node is ready, and a draining one responds 404 only to a balancer that requests it', async () => {
+  await start()
+  const reasons = [{ part: 'disk', message: 'nearly full' }]
+  const statuses = async () => [(await get('/readyz')).status, (await get('/readyz?draining=404')).status]
+  health = { ready: true, degraded: true, reasons }
+  expect(await statuses()).toEqual([200, 200])
+  health = { ready: false, degraded: false, reasons }
+  expect(await statuses()).toEqual([503, 503])
+  health = { ready: false, degraded: false, draining: true, reasons }
+  expect(await statuses()).toEqual([503, 404])
 })

@@ -7,7 +7,7 @@ export function openTestApi(options: Partial<ApiOptions> = {}): Promise<Api> {
   return startApi({
     ...{ host: '127.0.0.1', port: 0, tokens: [], tls: { cert: null, key: null } },
     ...{ clock: new ManualClock(), log: silentLogger, metrics: [], routes: [] },
-    ...{ health: () => ({ ready: true, reasons: [] }), ...options },
+    ...{ health: () => ({ ready: true, degraded: false, reasons: [] }), ...options },
   })
 }
 

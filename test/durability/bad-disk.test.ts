@@ -165,13 +165,13 @@ test('a write that hangs: what needs space is refused, then served again', async
   send(talker, 1, 'hangs')
   await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('not come back')
   expect(await publish(other, 1, 'refused')).toBe(0x97)
-  expect((await node.readiness()).ready).toBe(false)
+  expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
   // What needs no disk goes on.
   talker.send({ cmd: 'publish', topic: 'live', payload: 'now', qos: 0, retain: false, dup: false, properties: {} })
   expect((await live.expect('publish')).payload.toString()).toBe('now')
   rmSync(order)
   expect((await talker.expect('puback', 1)).reasonCode ?? 0).toBe(0)
-  await expect.poll(async () => (await node.readiness()).ready, { timeout: 30_000 }).toBe(true)
+  await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
   // What comes within a second of a refusal fails too: its client may not have heard of that.
   let id = 1
   await expect.poll(() => publish(other, ++id, 'after'), { timeout: 10_000 }).toBe(0)
@@ -295,7 +295,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect(await publish(talker, 6, 'unacknowledged', 'b')).toBe(0)
     const unacknowledged = await busy.expect('publish')
     fillTo(path, 150)
-    await expect.poll(async () => (await node.readiness()).ready, { timeout: 30_000 }).toBe(false)
+    await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: true })
     expect((await node.readiness()).text).toContain('the disk is nearly full')
     // Queued and retained messages are rejected. Subscriptions are accepted, because readers need them.
     expect(await publish(talker, 7, 'refused')).toBe(0x97)
@@ -318,7 +318,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect([...((await busy.expect('unsuback', 10)).granted as number[])]).toEqual([0])
     expect(await takeAll(node, '5')).toEqual(['1', '2', '3', '4', '5'])
     rmSync(join(path, 'filler'))
-    await expect.poll(async () => (await node.readiness()).ready, { timeout: 30_000 }).toBe(true)
+    await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
     // What comes within a second of a refusal fails too: its client may not have heard of that.
     let id = 10
     await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 10_000 }).toBe(0)

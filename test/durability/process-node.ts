@@ -61,9 +61,10 @@ export class ProcessNode {
   }
 
   /** Whether the node says that it is ready, and why not. */
-  async readiness(): Promise<{ ready: boolean; text: string }> {
+  async readiness(): Promise<{ ready: boolean; degraded: boolean; text: string }> {
     const answer = await fetch(`${this.#api}/readyz`)
-    return { ready: answer.ok, text: await answer.text() }
+    const text = await answer.text()
+    return { ready: answer.ok, degraded: JSON.parse(text).degraded, text }
   }
 
   /** kill -9. */

@@ -10,6 +10,8 @@ export interface Landscape {
   self: string | null
   stores: readonly StoreView[]
   ranges: readonly RangeView[]
+  /** Services with a range that is missing from `ranges`, because none of its replicas is reachable. Default: none. */
+  gaps?: readonly ServiceName[]
 }
 
 /** A node with a store. One that is in no list counts as dead, and its replicas are left alone. */

@@ -9,6 +9,8 @@ export interface DecommissionPlan {
   store: string
   /** Why it must not be done, a sentence each; empty = it may. */
   refused: readonly string[]
+  /** Dead stores that a range needs to regain its quorum. Restarting them lifts the refusal. */
+  restart: readonly string[]
   /** What is worse afterwards. */
   warnings: readonly string[]
   /** Replicas, and leaders among them, that are still there. */
@@ -23,6 +25,8 @@ export interface DecommissionPlan {
 /**
  * What it takes to free a store of its replicas for ever: asked before (may it be done?) and during (how far is it?).
  * Refused where a range could not go on: it has no leader or no majority now, or no other store could take its data.
+ * A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so the store
+ * may hold one of the copies that the range needs.
  */
 export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rules, store: string): DecommissionPlan {
   const stores = landscape.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
@@ -30,11 +34,24 @@ export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rul
   const survey = new Survey({ ...landscape, stores }, nowMs, { ...rules, enabled })
   const held = survey.ranges.filter((range) => holds(range, store))
   const refused = held.flatMap((range) => objection(survey, range, store) ?? [])
+  const leaderless = survey.ranges.filter((range) => range.leaderStore === null && !holds(range, store))
+  const unverified = survey.alive(store) ? [] : leaderless
+  const gaps = survey.alive(store) ? [] : (landscape.gaps ?? [])
+  for (const { descriptor } of unverified) {
+    refused.push(`range "${descriptor.id}" has no leader to confirm that it does not need ${store}`)
+  }
+  for (const service of gaps) {
+    refused.push(`a range of the ${service} service has no reachable replica, and ${store} may hold one`)
+  }
+  const stuck = [...held, ...unverified].filter((range) => !hasQuorum(survey, range))
+  const needed =
+    gaps.length > 0 ? survey.stores.map(({ id }) => id) : stuck.flatMap((range) => storesOf(range, 'voter'))
   if (survey.store(store) === undefined) refused.push(`"${store}" is not known`)
   const leaders = held.filter((range) => range.leaderStore === store).length
   return {
     store,
     refused,
+    restart: [...new Set(needed)].filter((id) => !survey.alive(id)),
     warnings: held.flatMap((range) => warning(survey, range, store) ?? []),
     replicas: held.length,
     leaders,
@@ -46,6 +63,11 @@ export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rul
       waits: waitsFor(survey, range),
     })),
   }
+}
+
+function hasQuorum(survey: Survey, range: RangeView): boolean {
+  const voters = storesOf(range, 'voter')
+  return isMajority(voters.filter((id) => survey.alive(id)).length, voters.length)
 }
 
 function objection(survey: Survey, range: RangeView, store: string): string | null {

@@ -95,6 +95,12 @@ export function recoveryWrites(engine: Engine, store: string, { range, service }
   return writes
 }
 
+/** Returns the stores that vote in the range, as far as this replica knows. */
+export function votersOf(engine: Engine, { range, service }: Recovery): string[] {
+  const { replicas } = decodeDescriptor(engine.get('meta', descriptorKey(service, range))!)
+  return replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
+}
+
 function planOf(engine: Engine, store: string, service: ServiceName, range: string): Recovery {
   const none = { range, service, role: null, others: [], applied: 0, commit: 0, last: 0, lastTerm: 0, changes: 0 }
   const refused = (why: string): Recovery => ({ ...none, refused: why, alone: false })

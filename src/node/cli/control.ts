@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Health } from '../../base/health.ts'
 import type { ListenerInfo } from '../contract.ts'
 import { isAlive } from '../folder/folder-lock.ts'
+import type { FailureTolerance } from '../ranges/availability.ts'
 import { getJson } from './ask.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './settings.ts'
@@ -11,7 +12,7 @@ const POLL_MS = 50
 
 /** Asks the node on the data folder to stop, and waits until its process is gone. */
 export async function stop(flags: ConfigFlags & { timeout: number }): Promise<number> {
-  const { config } = loadFlags(flags)
+  const { config } = loadFlags(flags, ['node.data'])
   const holder = requireHolder(config.node.data)
   process.kill(holder.pid, 'SIGTERM')
   const endMs = performance.now() + flags.timeout * 1000
@@ -33,6 +34,8 @@ export interface NodeStatus {
   cluster: { name: string; id: string | null; members: number; alive: number }
   listeners: ListenerInfo[]
   health: Health
+  /** Absent from nodes of an older release. */
+  tolerance?: FailureTolerance
 }
 
 interface Status {
@@ -40,6 +43,7 @@ interface Status {
   pid: number | null
   api: string
   ready: boolean
+  degraded: boolean
   reasons: Health['reasons']
   /** Nothing, where its token is not known. */
   details: Partial<NodeStatus>
@@ -55,30 +59,41 @@ export async function status(flags: NodeFlags & { json?: boolean }): Promise<num
 async function askStatus(target: Target): Promise<Status> {
   const { pid, api } = target
   const unreachable = (message: string): Status => {
-    return { pid, api, ready: false, reasons: [{ part: 'api', message }], details: {} }
+    return { pid, api, ready: false, degraded: false, reasons: [{ part: 'api', message }], details: {} }
   }
   if (api === '') return unreachable('the node is still starting')
   try {
     const health = (await getJson(target, '/readyz')) as Health
     const details = await getJson(target, '/api/v1/status').catch(() => ({}))
-    return { pid, api, ready: health.ready, reasons: health.reasons, details: details as Partial<NodeStatus> }
+    const { ready, degraded = false, reasons } = health
+    return { pid, api, ready, degraded, reasons, details: details as Partial<NodeStatus> }
   } catch (error) {
     return unreachable(`${api} does not answer: ${(error as Error).message}`)
   }
 }
 
-function formatStatus({ pid, api, ready, reasons, details }: Status): string {
+function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): string {
   const own = pid === null ? '' : `, pid ${pid}`
-  return `${ready ? 'ready' : 'not ready'}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
+  const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
 }
 
 /** What keeps a node from serving, its cluster, and where it listens. */
-export function formatDetails(reasons: Health['reasons'], { cluster, listeners = [] }: Partial<NodeStatus>): string {
+export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
+  const { cluster, tolerance, listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
   if (cluster !== undefined) {
     const { name, id, members, alive } = cluster
     lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${members} members, ${alive} alive`)
   }
+  if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {
+  const failures = `${nodeFailures} node ${nodeFailures === 1 ? 'failure' : 'failures'}`
+  const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
+  if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
+  return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
 }

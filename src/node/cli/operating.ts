@@ -162,6 +162,7 @@ function addRecover(program: Command, finish: Finish): void {
     .addOption(new Option('--range <id>', 'a range; may be repeated').argParser(collect))
     .option('--all', 'all ranges of which the folder holds a replica')
     .option('--yes', 'do it; without, it only tells what it would do')
+    .option('--force', 'also recover ranges whose other voters appear to be running')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

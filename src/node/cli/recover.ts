@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { silentLogger } from '../../base/logging.ts'
 import type { Recovery } from '../../kv/store/recover.ts'
+import { isListening, readAddresses } from '../cluster/address-book.ts'
 import { type DataFolder, openUsedFolder } from '../folder/data-folder.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { printFailure } from './report-error.ts'
@@ -12,6 +13,7 @@ export interface RecoverFlags {
   range?: string[]
   all?: boolean
   yes?: boolean
+  force?: boolean
   json?: boolean
 }
 
@@ -34,7 +36,7 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
   }
   const folder = openUsedFolder(path)
   try {
-    const { ranges, done } = await recoverFolder(folder, flags.all === true ? null : wanted, flags.yes === true)
+    const { ranges, done } = await recoverFolder(folder, flags.all === true ? null : wanted, flags)
     const recovered: Recovered = { path: folder.path, hostId: folder.hostId, ranges, done }
     process.stdout.write(flags.json ? `${JSON.stringify(recovered, null, 2)}\n` : formatRecovered(recovered))
     return ranges.some(({ refused }) => refused !== null) ? EXIT.failed : EXIT.ok
@@ -44,9 +46,9 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
 }
 
 /** @param wanted null: all */
-async function recoverFolder(folder: DataFolder, wanted: readonly string[] | null, yes: boolean) {
+async function recoverFolder(folder: DataFolder, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
   const { openEngine, storePath } = await import('../engine.ts')
-  const { planRecovery, recoveryWrites } = await import('../../kv/store/recover.ts')
+  const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/recover.ts')
   if (!existsSync(storePath(folder.path))) {
     throw new CommandError(
       EXIT.failed,
@@ -64,7 +66,13 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
       const there = known.map(({ range }) => range).join(', ') || 'none'
       throw new CommandError(EXIT.usage, `There is no range "${missing[0]}" in "${folder.path}"; there are ${there}`)
     }
-    const ranges = known.filter(({ range }) => wanted === null || wanted.includes(range))
+    const running = force === true ? new Map<string, string>() : await runningNodes(folder, known)
+    const ranges = known
+      .filter(({ range }) => wanted === null || wanted.includes(range))
+      .map((recovery) => {
+        if (recovery.refused !== null) return recovery
+        return { ...recovery, refused: objection(votersOf(engine, recovery), folder.hostId, running) }
+      })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
     // All or none: a range whose neighbours are another node's is no worse off, one that is half recovered is.
@@ -74,6 +82,22 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
   } finally {
     await engine.close()
   }
+}
+
+/** Returns the names, by id, of the other replicas' nodes that accept connections. */
+async function runningNodes(folder: DataFolder, ranges: readonly Recovery[]): Promise<Map<string, string>> {
+  const holders = new Set(ranges.flatMap(({ others }) => others))
+  const nodes = readAddresses(folder.path).filter(({ id }) => holders.has(id))
+  const listening = await Promise.all(nodes.map(isListening))
+  return new Map(nodes.filter((_, index) => listening[index]).map(({ id, name }) => [id, name]))
+}
+
+/** Recovering a range that still has a quorum would fork it and discard acknowledged writes. */
+function objection(voters: readonly string[], self: string, running: ReadonlyMap<string, string>): string | null {
+  const names = voters.flatMap((id) => running.get(id) ?? []).sort()
+  const available = names.length + (voters.includes(self) ? 1 : 0)
+  if (names.length === 0 || available <= voters.length / 2) return null
+  return `it has a quorum once this node is started (running voters: ${names.join(', ')}); use --force if their data is lost`
 }
 
 export function formatRecovered({ path, hostId, ranges, done }: Recovered): string {
@@ -93,6 +117,7 @@ export function formatRecovered({ path, hostId, ranges, done }: Recovered): stri
 function warning(done: boolean): string {
   const lines = [
     'WARNING: a majority of these ranges is given up for ever.',
+    '  If the missing nodes are only down and their disks are intact, restart them instead: that loses nothing.',
     '  What was acknowledged to clients and had not reached this node yet IS LOST.',
     '  Do this on ONE node for each range: the one with the highest LAST TERM, and among those the highest LAST.',
     '  The nodes under GIVEN UP ON must NEVER be started again with their old data: empty their folders first.',

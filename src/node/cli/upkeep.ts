@@ -61,8 +61,12 @@ async function drain(given: string | undefined, flags: DrainFlags): Promise<numb
   return info.draining ? EXIT.ok : EXIT.failed
 }
 
-function sentence({ node, draining, connections, leaders }: DrainInfo): string {
+function sentence({ node, draining, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
   if (!draining) return `${node} serves clients`
+  if (connections + leaders === 0 && quorumAtRisk.length > 0) {
+    const cause = 'too few other voters are up and not drained'
+    return `${node} has no clients, but stopping it leaves ${quorumAtRisk.join(', ')} without a quorum: ${cause}`
+  }
   if (connections + leaders === 0) return `${node} has no clients and leads nothing that another node could: stop it`
   return `${node} is drained: ${connections} clients and ${leaders} leaders are left`
 }

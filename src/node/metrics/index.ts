@@ -81,7 +81,8 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   }
 }
 
-function collectNode(sink: MetricSink, version: string, { ready }: Health): void {
+function collectNode(sink: MetricSink, version: string, { ready, degraded }: Health): void {
   sink.gauge('flockmq_node_info', '1, with the version that runs.', 1, { version })
   sink.gauge('flockmq_node_ready', '1 while this node is ready, as /readyz says.', ready ? 1 : 0)
+  sink.gauge('flockmq_node_degraded', '1 while this node is ready but impaired, as /readyz says.', degraded ? 1 : 0)
 }

@@ -22,6 +22,10 @@ export interface ByHandOptions {
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
   /** Whether a node is to have a copy of the range though it does not vote: by its routes it matches what is published there. */
   needsCopy(range: RangeDescriptor, store: HostId): boolean
+  /** Calls every node and returns those that do not respond. */
+  unreachable?(): Promise<readonly string[]>
+  /** Whether the node is being decommissioned. */
+  isLeaving?(node: HostId): boolean
   /** Balancers leave the range alone for some seconds. */
   hold(range: string): void
   clock: Clock
@@ -66,9 +70,19 @@ export class ByHand {
     const { gather, control, self } = this.#options
     const { range: found } = await gather.range(range)
     if (found.leader === null) throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: nothing can be done`)
+    if (act.type === 'move') await this.#checkTarget(range, act.to)
     const leader = found.leader.id as HostId
     if (leader === self) return await this.#perform(range, act)
     return (await control.ask(leader, { ask: ASK, range, act }, DEADLINE_MS)) as Done
+  }
+
+  /** Moving a vote to a node that cannot cast it may cost the range its quorum. */
+  async #checkTarget(range: string, to: HostId): Promise<void> {
+    const { names, unreachable, isLeaving } = this.#options
+    const refuse = (why: string) =>
+      new BrokerError('CONFLICT', `Cannot move range "${range}" to ${names.of(to)}: ${why}`)
+    if (isLeaving?.(to)) throw refuse('the node is being decommissioned')
+    if ((await unreachable?.())?.includes(to)) throw refuse('the node does not respond')
   }
 
   async #perform(id: string, act: Act): Promise<Done> {

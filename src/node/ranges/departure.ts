@@ -14,6 +14,8 @@ export interface DepartureOptions {
   self: HostId
   names: Names
   landscape(): Landscape
+  /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
+  unreachable?(): Promise<readonly string[]>
   rules(): Rules
   /** Ranges of which this store holds something. */
   held(): number
@@ -43,6 +45,11 @@ const FORGOTTEN_MS = 3_600_000
 /** From so many on, all that are dead do, after this time: such as a container without a disk that starts again and again. */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
+/** How long to wait for the local copy of the meta range to apply a write, and how often to check. */
+const APPLY_MS_MAX = 5_000
+const APPLY_POLL_MS = 20
+/** Maximum ranges that an error message lists. */
+const LISTED_MAX = 5
 /** All records lie in one range. */
 const ANY_KEY = new Uint8Array(1)
 
@@ -76,7 +83,7 @@ export class Departure {
   }
 
   /** How far it is, or what it would take. */
-  info(nameOrId: string): DepartureInfo {
+  info(nameOrId: string, unreachable: readonly string[] = []): DepartureInfo {
     const { state, names } = this.#options
     if (state().gone.has(nameOrId))
       return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
@@ -84,22 +91,30 @@ export class Departure {
     const id = state().members.has(nameOrId) ? (nameOrId as HostId) : names.find(nameOrId)
     if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = state().members.get(id)?.leaving === true
-    return { node: names.of(id), id, state: leaving ? 'leaving' : 'member', plan: this.#named(this.#plan(id)) }
+    return {
+      node: names.of(id),
+      id,
+      state: leaving ? 'leaving' : 'member',
+      plan: this.#named(this.#plan(id, unreachable)),
+    }
   }
 
   /** @param yes in spite of what will be worse */
   async begin(nameOrId: string, yes: boolean): Promise<DepartureInfo> {
-    const info = this.info(nameOrId)
-    const { node, id, plan } = info
-    if (plan === null || info.state === 'leaving') return info
-    if (plan.refused.length > 0) {
-      throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${plan.refused.join('; ')}`)
-    }
-    if (plan.warnings.length > 0 && !yes) {
-      throw new BrokerError('CONFLICT', `${node} is not decommissioned without --yes: ${plan.warnings.join('; ')}`)
-    }
-    await this.#write({ type: 'leave', host: id, leaving: true }, node)
-    return { ...info, state: 'leaving' }
+    const { id } = this.info(nameOrId)
+    const unreachable = (await this.#options.unreachable?.()) ?? []
+    const info = this.info(nameOrId, unreachable)
+    if (info.plan === null) return info
+    const refusal = refusalOf(info, yes || info.state === 'leaving')
+    if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
+    if (info.state === 'leaving') return info
+    await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
+    // Concurrent decommissions each passed the check without the other. The one that was committed later now sees both.
+    await this.#untilApplied(id)
+    const conflict = refusalOf(this.info(nameOrId, unreachable), yes)
+    if (conflict === null) return { ...info, state: 'leaving' }
+    await this.#write({ type: 'leave', host: id, leaving: false }, info.node)
+    throw new BrokerError('CONFLICT', conflict)
   }
 
   async cancel(nameOrId: string): Promise<DepartureInfo> {
@@ -107,6 +122,14 @@ export class Departure {
     if (info.state === 'gone') throw new BrokerError('CONFLICT', `${info.node} is gone: that cannot be taken back`)
     await this.#write({ type: 'leave', host: info.id, leaving: false }, info.node)
     return { ...info, state: 'member' }
+  }
+
+  async #untilApplied(host: HostId): Promise<void> {
+    const { state, clock } = this.#options
+    const untilMs = clock.monotonic() + APPLY_MS_MAX
+    while (state().members.get(host)?.leaving === false && clock.monotonic() < untilMs) {
+      await new Promise<void>((resolve) => void clock.after(APPLY_POLL_MS, resolve))
+    }
   }
 
   #look(): void {
@@ -136,7 +159,8 @@ export class Departure {
   /** A member that holds nothing and has been dead for long. */
   #findGone(): HostId | null {
     const { members } = this.#options.state()
-    const { stores, ranges } = this.#options.landscape()
+    const { stores, ranges, gaps = [] } = this.#options.landscape()
+    if (gaps.length > 0) return null
     const holding = new Set(ranges.flatMap(({ descriptor }) => descriptor.replicas.map(({ store }) => store)))
     const known = new Map(stores.map((store) => [store.id, store]))
     const missed = this.#forgotten.look(members.keys(), new Set(known.keys()), this.#options.clock.monotonic())
@@ -180,15 +204,39 @@ export class Departure {
     throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${answer.detail}`)
   }
 
-  #plan(host: HostId): DecommissionPlan {
-    const { landscape, rules, clock } = this.#options
-    return decommissionPlan(landscape(), clock.now(), rules(), host)
+  #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {
+    const { rules, clock } = this.#options
+    const landscape = this.#options.landscape()
+    const stores = landscape.stores.map((store) =>
+      unreachable.includes(store.id) ? { ...store, alive: false } : store,
+    )
+    return decommissionPlan({ ...landscape, stores }, clock.now(), rules(), host)
   }
 
   #named(plan: DecommissionPlan): DecommissionPlan {
     const { names } = this.#options
     const named = (texts: readonly string[]) => texts.map((text) => names.inText(text))
     const remaining = plan.remaining.map((each) => ({ ...each, waits: names.inText(each.waits) }))
-    return { ...plan, refused: named(plan.refused), warnings: named(plan.warnings), remaining }
+    const restart = plan.restart.map((id) => names.of(id)).sort()
+    return { ...plan, restart, refused: named(plan.refused), warnings: named(plan.warnings), remaining }
   }
+}
+
+/** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
+export function refusalOf({ node, plan }: DepartureInfo, yes: boolean): string | null {
+  if (plan === null) return null
+  // The CLI also passes plans from nodes of an older release, which have no `restart`.
+  const { refused, warnings, restart = [] } = plan
+  if (refused.length === 0) {
+    return warnings.length === 0 || yes ? null : `${node} is not decommissioned without --yes: ${listed(warnings)}`
+  }
+  const refusal = `Cannot decommission ${node}: ${listed(refused)}`
+  if (restart.length === 0) return refusal
+  const heal = `Restarting the nodes that are down (${restart.join(', ')}) with their data directories heals the range`
+  return `${refusal}. ${heal}. If their data is lost permanently, run \`flockmq recover\` on a surviving replica first.`
+}
+
+function listed(sentences: readonly string[]): string {
+  const rest = sentences.length > LISTED_MAX ? `; and ${sentences.length - LISTED_MAX} more` : ''
+  return sentences.slice(0, LISTED_MAX).join('; ') + rest
 }

@@ -30,6 +30,10 @@ export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, 
     landscape: () => ranges.keeper.landscape(null),
     rules: () => ranges.rules(),
   })
+  const unreachable = async () => {
+    const { nodes } = await gather.list({ service: 'cluster', id: null, after: '', limit: 1 })
+    return nodes.filter(({ error }) => error !== null).map(({ id }) => id)
+  }
   const steering = new Steering({
     ...{ meta: ranges.metaRanges, replication: ranges.replication, names },
     state: () => ranges.meta.state,
@@ -42,6 +46,8 @@ export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, 
     cutNear: ({ service }, key) => ranges.cutNear(service, key),
     middleOf: (range) => ranges.middleOf(range),
     needsCopy: ({ id }, store) => isWanted(ranges.keeper.landscape(null), ranges.rules(), { range: id, store }),
+    unreachable,
+    isLeaving: (host) => ranges.meta.state.members.get(host)?.leaving === true,
     hold: (range) => ranges.keeper.hold(range),
   })
   const departure = new Departure({
@@ -49,6 +55,7 @@ export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, 
     state: () => ranges.meta.state,
     landscape: () => ranges.keeper.landscape(null),
     rules: () => ranges.rules(),
+    unreachable,
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.store.led('cluster').length > 0,
   })

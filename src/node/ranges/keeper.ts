@@ -8,12 +8,15 @@ import {
   balance,
   type Landscape,
   type Proposal,
+  type RangeView,
   type Rules,
   type StoreView,
 } from '../../kv/balance/index.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
+import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/figures.ts'
 import type { Store } from '../../kv/store/store.ts'
+import type { Leaderless } from './catalog.ts'
 import { Forgotten } from './forgotten.ts'
 import type { RangeTiding, StoreTiding } from './tiding.ts'
 import type { Tidings } from './tidings.ts'
@@ -28,6 +31,7 @@ export interface KeeperOptions {
   isApart(host: HostId): boolean
   /** The link that carries Raft to it is open. */
   isLinked(host: HostId): boolean
+  leaderless(): Leaderless
   rules(): Rules
   meta(): MetaState
   zoneOf(host: HostRecord): string
@@ -143,15 +147,18 @@ export class Keeper {
     ]
     const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
     const known = new Set<string>(hosts.map(({ record }) => record.id))
-    for (const [id, forMs] of this.#forgotten.look(this.#named(), known, clock.monotonic()))
-      stores.push(this.#forgottenView(id, forMs))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
-    const ranges = tidings.ranges().map((heard) => ({
+    const ranges: RangeView[] = tidings.ranges().map((heard) => ({
       ...heard,
       leaderStore: live.has(heard.leader) ? heard.leader : null,
       busy: heard.busy || this.#acting.has(heard.descriptor.id),
     }))
-    return { self, stores, ranges }
+    const leaderless = this.#options.leaderless()
+    ranges.push(...leaderless.ranges.map(leaderlessView))
+    const descriptors = ranges.map(({ descriptor }) => descriptor)
+    for (const [id, forMs] of this.#forgotten.look(this.#named(descriptors), known, clock.monotonic()))
+      stores.push(this.#forgottenView(id, forMs, descriptors))
+    return { self, stores, ranges, gaps: leaderless.gaps }
   }
 
   #toGive(): RangeStats[] {
@@ -191,18 +198,17 @@ export class Keeper {
   }
 
   /** Stores that hold replicas, or that are to be written off when they hold none. */
-  #named(): string[] {
-    const { tidings, meta } = this.#options
-    const named = tidings.ranges().flatMap(({ descriptor }) => descriptor.replicas.map(({ store }) => store))
+  #named(ranges: readonly RangeDescriptor[]): string[] {
+    const { meta } = this.#options
+    const named = ranges.flatMap(({ replicas }) => replicas.map(({ store }) => store))
     for (const { host, leaving } of meta().members.values()) if (leaving) named.push(host)
     return named
   }
 
-  #forgottenView(id: string, deadForMs: number): StoreView {
+  #forgottenView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as HostId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
     // What it held it had the role for.
-    const ranges = this.#options.tidings.ranges().map(({ descriptor }) => descriptor)
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
     return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
   }
@@ -289,6 +295,22 @@ export class Keeper {
       log.info({ range, balancer, reason: why }, `Range "${range}" did not follow a balancer: it is asked again`)
       done()
     })
+  }
+}
+
+function leaderlessView(descriptor: RangeDescriptor): RangeView {
+  return {
+    descriptor,
+    leaderStore: null,
+    sizeBytes: 0,
+    writeLoad: 0,
+    queryLoad: 0,
+    splitHint: null,
+    middleKey: null,
+    lag: {},
+    busy: false,
+    changedForMs: 0,
+    ledForMs: 0,
   }
 }
 

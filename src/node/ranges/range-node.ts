@@ -20,11 +20,13 @@ import { MatchLeases } from '../../kv/store/match-leases.ts'
 import { SteadyClock } from '../../kv/store/steady-clock.ts'
 import { type ServeOptions, Store } from '../../kv/store/store.ts'
 import type { Peers } from '../../rpc/index.ts'
-import { identityOf, livingHosts } from '../cluster/identity.ts'
+import { identityOf } from '../cluster/identity.ts'
 import { isStateful, STATEFUL_ROLES } from '../roles.ts'
+import { RangeCatalog } from './catalog.ts'
 import { Founding, type MetaRanges } from './founding.ts'
 import { Keeper } from './keeper.ts'
-import { hasMajority, isCutOff } from './reach.ts'
+import { hasMajority } from './reach.ts'
+import { Readiness } from './readiness.ts'
 import { type Replication, rulesOf } from './rules.ts'
 import { Sizes } from './sizes.ts'
 import { Tidings } from './tidings.ts'
@@ -70,6 +72,7 @@ export class RangeNode implements MetricSource {
   readonly meta = new MetaObserver()
   readonly metaRanges: MetaRanges
   readonly keeper: Keeper
+  readonly readiness: Readiness
   /** One for both kinds of leases. */
   readonly leaseLinks: LeaseLinks
   readonly matchLeases: MatchLeases
@@ -113,9 +116,29 @@ export class RangeNode implements MetricSource {
     this.metaRanges = this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: () => META_RANGE_BYTES,
     })
+    const { keys } = cluster.overlay
+    const catalog = new RangeCatalog({
+      keys,
+      services: ['cluster', ...SERVICES],
+      advertised: (service) => this.tidings.landscape(service),
+      local: () => this.store.ranges().map(({ descriptor }) => descriptor),
+      clock,
+    })
+    this.readiness = new Readiness({
+      underlay,
+      keys,
+      peers,
+      store: this.store,
+      tidings: this.tidings,
+      catalog,
+      meta: () => this.meta.state,
+      clock,
+      log,
+    })
     this.keeper = new Keeper({
       ...{ store: this.store, underlay, tidings: this.tidings, clock, log },
       isApart: (host) => peers.clocks.apart.has(host),
+      leaderless: () => catalog.leaderless(),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',
       rules: () => this.rules(),
       meta: () => this.meta.state,
@@ -150,6 +173,7 @@ export class RangeNode implements MetricSource {
   /** After all services are open. */
   start(): void {
     this.keeper.start()
+    this.readiness.start()
     this.#founding.start()
   }
 
@@ -233,29 +257,14 @@ export class RangeNode implements MetricSource {
     return rules
   }
 
+  /** The faults of the local store. {@link readiness} has the whole picture. */
   health(): HealthReason[] {
-    const reasons = this.store.health()
-    for (const service of this.#opened.keys()) {
-      if (this.tidings.landscape(service).length > 0 || this.#hasOwn(service)) continue
-      reasons.push({ part: service, message: `No range of "${service}" is known here yet` })
-    }
-    const living = livingHosts(this.#options.cluster.underlay)
-    for (const service of SERVICES) {
-      if (living.some((host) => rolesOf(host).includes(service))) continue
-      reasons.push({ part: service, message: `No node that lives has "${service}" among its node.roles: start one` })
-    }
-    // A suspect may still refute that: clients need not move for a moment's silence.
-    const near = this.#near('alive', 'suspect')
-    for (const service of SERVICES) {
-      if (!isCutOff(this.#known(service), near)) continue
-      const message = 'Most nodes that hold its ranges are away: `flockmq members` says which'
-      reasons.push({ part: service, message })
-    }
-    return reasons
+    return this.store.health()
   }
 
   collect(sink: MetricSink): void {
     this.store.collect(sink)
+    this.readiness.collect(sink)
     const { refused, malformed } = this.#links
     sink.counter('flockmq_store_packets_refused_total', 'Packets of stores that a link did not take', refused)
     sink.counter('flockmq_store_packets_malformed_total', 'Packets of stores that could not be read', malformed)
@@ -280,6 +289,7 @@ export class RangeNode implements MetricSource {
     for (const end of this.#unwatch) end()
     this.#founding.stop()
     this.keeper.stop()
+    this.readiness.stop()
     this.#sizes.stop()
     this.tidings.stop()
     await this.store.close()
@@ -288,6 +298,7 @@ export class RangeNode implements MetricSource {
 
   abandon(): void {
     this.keeper.stop()
+    this.readiness.stop()
     this.matchLeases.stop()
     this.store.abandon()
   }
@@ -301,13 +312,6 @@ export class RangeNode implements MetricSource {
     return { ...rules, services: Object.fromEntries(services) }
   }
 
-  /** As their leaders tell them; where none does, as this store has them. */
-  #known(service: ServiceName): readonly RangeDescriptor[] {
-    const told = this.tidings.landscape(service)
-    if (told.length > 0) return told
-    return this.store.ranges().flatMap(({ descriptor }) => (descriptor.service === service ? [descriptor] : []))
-  }
-
   #found(): void {
     const known = this.store.ranges()
     this.#founds = true
@@ -315,10 +319,6 @@ export class RangeNode implements MetricSource {
       if (!known.some(({ descriptor }) => descriptor.service === service)) this.store.begin(service)
     }
     this.#founding.start()
-  }
-
-  #hasOwn(service: ServiceName): boolean {
-    return this.store.ranges().some(({ descriptor }) => descriptor.service === service)
   }
 }
 

@@ -6,10 +6,7 @@ export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, nea
   return voters.length === 0 || voters.filter(({ store }) => near.has(store)).length > voters.length / 2
 }
 
-/**
- * None of a service's ranges has a majority here: clients do better at another node, if there is one that has it. Where one
- * range of many has none, it has none anywhere: then no node would take clients.
- */
+/** Whether none of the ranges has a quorum among the `near` nodes. */
 export function isCutOff(ranges: readonly Pick<RangeDescriptor, 'replicas'>[], near: ReadonlySet<string>): boolean {
   return ranges.length > 0 && !ranges.some((range) => hasMajority(range, near))
 }

@@ -14,6 +14,8 @@ export interface DrainInfo {
   connections: number
   /** Ranges that it leads and another node could. */
   leaders: number
+  /** Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop. Absent from older nodes. */
+  quorumAtRisk?: string[] | undefined
 }
 
 export interface DrainOptions {
@@ -23,6 +25,7 @@ export interface DrainOptions {
   /** Null: this node serves no clients. */
   mover: Mover | null
   connections(): number
+  quorumAtRisk?(): string[]
   /** Tells other nodes whether this one takes new clients. */
   announce(draining: boolean): void
   /** Where all clients of a node could go; null: nowhere. */
@@ -84,7 +87,7 @@ export class Drain {
   // --- this node's part
 
   #obey({ order }: Question): Told {
-    const { keeper, mover, connections, announce, log } = this.#options
+    const { keeper, mover, connections, quorumAtRisk, announce, log } = this.#options
     if (order === null && keeper.draining) {
       keeper.endDrain()
       mover?.reopen()
@@ -97,7 +100,12 @@ export class Drain {
       mover?.empty(way)
       log.info({ perSecond: way.perSecond }, 'An operator drains this node: leaders and clients go to others')
     }
-    return { draining: keeper.draining, connections: connections(), leaders: keeper.leadersToGive }
+    return {
+      draining: keeper.draining,
+      connections: connections(),
+      leaders: keeper.leadersToGive,
+      quorumAtRisk: quorumAtRisk?.(),
+    }
   }
 
   /** From another node, which may be of another version. */

@@ -35,6 +35,7 @@ export function openUpkeep({ config, cluster, ranges, mqtt, plugins, placesFor, 
   })
   const drain = new Drain({
     ...{ control, names, placesFor, log, keeper: ranges.keeper, mover: mqtt?.mover ?? null },
+    quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
     ...{ connections: () => mqtt?.connections ?? 0, perSecond: config.mqtt.rebalance.perSecond },
   })

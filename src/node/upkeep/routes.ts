@@ -22,6 +22,11 @@ const DRAIN: Schema = {
     draining: { type: 'boolean' },
     connections: { type: 'integer', description: 'clients that are still there' },
     leaders: { type: 'integer', description: 'ranges that it leads and another node could' },
+    quorumAtRisk: {
+      type: 'array',
+      items: { type: 'string' },
+      description: 'ranges (at most 10) that lose their quorum if this node and all other drained nodes stop',
+    },
   },
 }
 

@@ -1,0 +1,35 @@
+/** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
+export interface NodeReport {
+  /** It cannot take clients whatever the state of the others. */
+  blocked: boolean
+  /** Nodes that are alive in gossip and that it cannot connect to. */
+  failedLinks: readonly string[]
+  /** Ranges whose local replica has halted. */
+  halted: readonly string[]
+}
+
+export const NO_FAULTS: NodeReport = { blocked: false, failedLinks: [], halted: [] }
+
+/** These limits keep a report below the 16 KiB that an overlay value may have. */
+const LINKS_MAX = 256
+const HALTED_MAX = 64
+
+/** Encodes the report as JSON, so that a later release can add fields. */
+export function encodeReport({ blocked, failedLinks, halted }: NodeReport): string {
+  return JSON.stringify({ blocked, failedLinks: failedLinks.slice(0, LINKS_MAX), halted: halted.slice(0, HALTED_MAX) })
+}
+
+/** A report that is missing or malformed counts as one without faults. */
+export function decodeReport(bytes: Uint8Array | null): NodeReport {
+  if (bytes === null) return NO_FAULTS
+  try {
+    const { blocked, failedLinks, halted } = JSON.parse(Buffer.from(bytes).toString())
+    return { blocked: blocked === true, failedLinks: stringsOf(failedLinks), halted: stringsOf(halted) }
+  } catch {
+    return NO_FAULTS
+  }
+}
+
+function stringsOf(value: unknown): string[] {
+  return Array.isArray(value) ? value.filter((item) => typeof item === 'string') : []
+}

@@ -1,0 +1,108 @@
+import { expect, test } from 'vitest'
+import { silentLogger } from '../../src/base/logging.ts'
+import type { Member } from '../../src/node/cluster/roster.ts'
+import { Departure } from '../../src/node/ranges/departure.ts'
+import { Names } from '../../src/node/ranges/names.ts'
+import type { Machine } from './node.ts'
+import { settledCluster, votersFor } from './settled-cluster.ts'
+import { led, until, votersOf } from './spread.ts'
+import type { BrokerWorld } from './world.ts'
+
+/** Starts the node's decommission service, which the simulated node leaves out. */
+function departureOf(it: BrokerWorld, machine: Machine): Departure {
+  const { ranges } = machine.node!
+  const members = it.machines.map(({ name, hostId }) => ({ name, id: hostId, state: 'alive' }) as Member)
+  const departure = new Departure({
+    meta: ranges.metaRanges,
+    state: () => ranges.meta.state,
+    self: machine.hostId,
+    names: new Names(() => members),
+    landscape: () => ranges.keeper.landscape(null),
+    rules: () => ranges.rules(),
+    held: () => ranges.store.ranges().length,
+    leadsMeta: () => ranges.led('cluster').length > 0,
+    depart: () => {},
+    clock: machine.process.clock(),
+    log: silentLogger,
+  })
+  departure.start()
+  return departure
+}
+
+/** Returns the resulting state, or the message of the refusal. */
+const attempt = (departure: Departure, { name }: Machine, yes: boolean) =>
+  departure.begin(name, yes).then(
+    ({ state }) => state,
+    (error: Error) => error.message,
+  )
+
+const metaOf = (it: BrokerWorld) => it.up[0]!.node!.ranges.meta.state
+const untilDead = (it: BrokerWorld, down: Machine[]) =>
+  until(it, () => it.up.every(({ node }) => down.every(({ hostId }) => node!.gossip.member(hostId)?.state === 'dead')))
+
+test('dead nodes that a range needs are not decommissioned, and restarting one heals it', async () => {
+  const it = await settledCluster(1, 5)
+  const [first, second] = votersFor(it, 'retain') as [Machine, Machine]
+  for (const machine of [first, second]) it.kill(machine)
+  await untilDead(it, [first, second])
+  const departures = it.up.map((machine) => departureOf(it, machine))
+  for (const departure of departures) {
+    for (const machine of [first, second]) {
+      const refusal = await it.world.resolve(attempt(departure, machine, true))
+      expect(refusal).toMatch(/^Cannot decommission n\d: .*range "retain-1" has no leader/)
+      expect(refusal).toContain(`Restarting the nodes that are down (${first.name}, ${second.name})`)
+    }
+  }
+
+  it.start(first)
+  departureOf(it, first)
+  await until(it, () => led(it).length === 3 && departures[0]!.info(second.name).plan!.refused.length === 0)
+  expect(await it.world.resolve(attempt(departures[0]!, second, true))).toBe('leaving')
+  await until(it, () => metaOf(it).gone.has(second.hostId))
+  expect(led(it).flatMap(votersOf)).not.toContain(second.hostId)
+})
+
+test('a decommission that has begun does not ban a node while a range needs it', async () => {
+  const it = await settledCluster(2, 5)
+  const down = votersFor(it, 'retain').slice(0, 2)
+  for (const machine of down) it.kill(machine)
+  const [departure] = it.up.map((machine) => departureOf(it, machine))
+  // Both requests passed the check just before the crashes.
+  const begun = down.map(({ hostId: host }) =>
+    it.up[0]!.node!.ranges.metaRanges.mutate(new Uint8Array(1), { type: 'leave', host, leaving: true }),
+  )
+  await it.world.resolve(Promise.all(begun))
+  await untilDead(it, down)
+  await it.world.run(15_000)
+  expect([...metaOf(it).gone.keys()]).toEqual([])
+  expect(await it.world.resolve(attempt(departure!, down[0]!, true))).toContain('range "retain-1" has no leader')
+
+  for (const machine of down) it.start(machine)
+  await until(it, () => it.up.some(({ node }) => node!.ranges.led('retain').length > 0))
+})
+
+test('no dead node is decommissioned while a range has no reachable replica', async () => {
+  const it = await settledCluster(1, 7)
+  const down = votersFor(it, 'retain')
+  for (const machine of down) it.kill(machine)
+  await untilDead(it, down)
+  // The restart erases what this node remembered of the range.
+  const asked = it.up[0]!
+  it.kill(asked)
+  it.start(asked)
+  await until(it, () => asked.node!.gossip.members().filter(({ state }) => state === 'alive').length === 3)
+  const refusal = await it.world.resolve(attempt(departureOf(it, asked), down[0]!, true))
+  expect(refusal).toContain('a range of the retain service has no reachable replica')
+})
+
+test('of two concurrent decommissions that together need --yes, at most one proceeds', async () => {
+  const it = await settledCluster(1, 4)
+  const [a, b, c, d] = it.machines as [Machine, Machine, Machine, Machine]
+  const results = await it.world.resolve(
+    Promise.all([attempt(departureOf(it, a), c, false), attempt(departureOf(it, b), d, false)]),
+  )
+  expect(results.join()).toContain('is not decommissioned without --yes')
+  await it.world.run(1_000)
+  const leaving = [...metaOf(it).members.values()].filter((member) => member.leaving)
+  expect(leaving).toHaveLength(results.filter((result) => result === 'leaving').length)
+})

@@ -1,0 +1,41 @@
+import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
+import type { Machine } from './node.ts'
+import { setRule, steeringOf, until, votersOf } from './spread.ts'
+import { BrokerWorld } from './world.ts'
+
+export function settledCluster(seed: number, nodes: number): Promise<BrokerWorld> {
+  return settle(new BrokerWorld({ seed, nodes }))
+}
+
+/** Starts all nodes and waits until the default replica counts are reached and nothing moves any more. */
+export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
+  const count = it.machines.length
+  it.start(it.machines[0]!)
+  await it.untilReady()
+  await setRule(it, 'coolDownMs', '500')
+  for (const machine of it.machines) it.start(machine)
+  const isSettled = () => {
+    const { ranges } = it.machines[0]!.node!
+    const isReplicated = ({ descriptor }: { descriptor: RangeDescriptor }) =>
+      votersOf(descriptor).length === (descriptor.service === 'cluster' && count >= 5 ? 5 : 3)
+    const heard = ranges.tidings.ranges()
+    const isQuiet = heard.every(({ changedForMs, ledForMs }) => Math.min(changedForMs, ledForMs) > 1_500)
+    const hasPlans = steeringOf(it.machines[0]!.node!).list().plan.length > 0
+    return (
+      ranges.meta.state.members.size === count &&
+      heard.length === 4 &&
+      heard.every(isReplicated) &&
+      isQuiet &&
+      !hasPlans
+    )
+  }
+  await until(it, isSettled)
+  it.hasUserData = true
+  return it
+}
+
+/** The machines that vote in the service's only range. */
+export function votersFor(it: BrokerWorld, service: 'inbox' | 'retain'): Machine[] {
+  const voters = votersOf(it.up[0]!.node!.ranges.tidings.landscape(service)[0]!)
+  return it.machines.filter(({ hostId }) => voters.includes(hostId))
+}
