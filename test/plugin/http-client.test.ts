@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import { createServer as createHttpsServer } from 'node:https'
 import { type AddressInfo, connect, type Socket } from 'node:net'
+import tls from 'node:tls'
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/base/clock.ts'
 import { HttpClient, type HttpClientOptions } from '../../src/plugin/http/client.ts'
@@ -146,9 +147,13 @@ describe('proxy variables', () => {
     expect(requests).toMatchObject([{ url: 'http://hooks.test:8080/a?b=c', headers }])
   })
 
-  test("HTTPS is tunneled, and the server's certificate is verified", async () => {
+  test("HTTPS is tunneled, the server's certificate is verified, and the tunnel is reused", async () => {
     const { cert, key } = authority.issue('server', '/CN=server')
-    const port = await listen(createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }))
+    const port = await listen(
+      createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, (_request, response) =>
+        response.end('ok'),
+      ),
+    )
     const { server, host, requests } = await serve()
     server.on('connect', (request, socket) => {
       requests.push(request)
@@ -161,6 +166,18 @@ describe('proxy variables', () => {
     )
     expect(requests).toMatchObject([{ url: 'hooks.test:443', headers: { 'proxy-authorization': basic('you:word') } }])
     expect(requests[0]!.headers).not.toHaveProperty('authorization')
+
+    // Stands in for NODE_EXTRA_CA_CERTS, which is read only when a process starts.
+    const trusting = tls.createSecureContext({ ca: readFileSync(authority.ca.cert) })
+    const spy = vi.spyOn(tls, 'createSecureContext').mockReturnValue(trusting)
+    onTestFinished(() => spy.mockRestore())
+    const client = clientOf('https://hooks.test/a', { HTTPS_PROXY: host })
+    const answers = [...(await Promise.all([client.call('{}'), client.call('{}')])), await client.call('{}')]
+    expect(answers.map(({ body }) => body)).toEqual(['ok', 'ok', 'ok'])
+    expect(requests).toHaveLength(2)
+    await expect(clientOf('https://other.test', { HTTPS_PROXY: host }).call('{}')).rejects.toThrow(
+      'ERR_TLS_CERT_ALTNAME_INVALID',
+    )
   })
 
   test("a silent proxy does not keep the connection, and a proxy's 403 is not the server's", async () => {

@@ -240,6 +240,8 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   return {
     send: httpsRequest,
     options: {
+      // Without it the agent guesses the protocol from the call stack, and never finds its pooled connections again.
+      protocol: 'https:',
       host,
       port: portOf(url),
       path,

@@ -182,7 +182,7 @@ export class Authority {
     const { cert, key } = this.#paths(name)
     const request = join(this.folder, `${name}.csr`)
     const extensions = join(this.folder, 'extensions')
-    writeFileSync(extensions, 'subjectAltName=DNS:localhost,IP:127.0.0.1\n')
+    writeFileSync(extensions, 'subjectAltName=DNS:localhost,DNS:hooks.test,IP:127.0.0.1\n')
     openssl(['req', ...(rsa ? RSA_KEY : KEY), '-keyout', key, '-out', request, '-subj', subject])
     const signer = ['-CA', this.ca.cert, '-CAkey', this.ca.key, '-set_serial', String(++this.#serial)]
     openssl(['x509', '-req', '-in', request, ...signer, '-out', cert, '-days', String(days), '-extfile', extensions])
