@@ -3,7 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Certainty } from './certainty.ts'
-import type { Dist, DistStats, Receiver, Route, RouteChange, TopicEntry } from './contract.ts'
+import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, TopicEntry } from './contract.ts'
 import type { RouteTable } from './match/table.ts'
 import { type RouteCommand, routeCommand } from './store/codec.ts'
 import type { RouteAnswer, RouteOutcome, RouteQuery } from './store/coprocessor.ts'
@@ -61,6 +61,10 @@ export class DistClient implements Dist {
       this.#changed(change, error)
       done(error)
     })
+  }
+
+  get groupQueues(): GroupQueues {
+    return this.#table.groupQueues
   }
 
   match(tenant: TenantId, topic: string): TopicEntry {

@@ -42,6 +42,23 @@ export interface Dist {
   stats(): DistStats
 }
 
+export interface SharedGroup {
+  tenant: TenantId
+  group: string
+  /** Without the `$share/group/` prefix. */
+  filter: string
+  ordered: boolean
+}
+
+/** Which shared groups have a queue, according to this node's routes. */
+export interface GroupQueues {
+  /**
+   * Calls `listener` with the incarnation of the group's queue: immediately if there is one, and whenever it changes. Null means
+   * that the queue has ended. Returns a function that stops the calls.
+   */
+  watch(group: SharedGroup, listener: (incarnation: number | null) => void): () => void
+}
+
 export interface Route {
   tenant: TenantId
   /** Without the `$share/group/` prefix. */

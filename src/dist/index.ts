@@ -3,7 +3,7 @@ import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
 import { Certainty, type RouteLeases } from './certainty.ts'
 import { DistClient, type RouteChanged, type RouteRanges } from './client.ts'
-import type { Dist, RouteChange } from './contract.ts'
+import type { Dist, GroupQueues, RouteChange } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
 import type { RouteCommand } from './store/codec.ts'
 import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
@@ -27,6 +27,7 @@ export interface DistOptions extends RouteTableOptions {
 }
 
 export interface DistService extends Dist {
+  readonly groupQueues: GroupQueues
   /** True when every route can match: all ranges are open here. Before, matches find what there is. */
   ready(): boolean
   /** Takes back what earlier runs of a node left behind; resolves with the number of routes. */

@@ -1,8 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { HostId, InboxId, TenantId } from '../base/ids.ts'
+import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import type { Message } from '../base/message.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
@@ -27,8 +26,6 @@ import type {
   InboxStats,
   InboxSubscription,
   Insert,
-  InsertResult,
-  InsertTarget,
   Owner,
   PublishNumber,
   StoredTenants,
@@ -37,23 +34,32 @@ import type {
   WillPublisher,
 } from './contract.ts'
 import { conflict } from './errors.ts'
+import { TRANSIENT_MEMBERS } from './features.ts'
 import { QueueFeed } from './feed.ts'
 import { FeedHost, type InboxRanges, type RunningFeed } from './feed-host.ts'
-import { GroupFeed } from './group-feed.ts'
-import { type InsertDone, insertAll, toCommand } from './insert.ts'
+import { GroupFeed, type GroupMemberOptions } from './group-feed.ts'
+import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { LostMembers } from './lost-members.ts'
 import { MemberGate } from './member-gate.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
-import { Qos0Gate } from './qos0-gate.ts'
-import type { News, PassLetter } from './remote/letters.ts'
+import { Qos0Router } from './qos0-router.ts'
+import type { News } from './remote/letters.ts'
 import { Passing } from './remote/passing.ts'
 import { FeedSource } from './remote/source.ts'
 import { FeedWatches } from './remote/watches.ts'
-import type { Answer, Command, Fenced, InsertCommand, Response } from './store/command.ts'
-import { nodeOf, rendezvous } from './store/rendezvous.ts'
-import { GROUP_MARK, groupInbox, inboxStart, isOrderedGroup, nameOf, pageBounds, parseStart } from './store/schema.ts'
+import type { Answer, Command, Fenced, Response } from './store/command.ts'
+import {
+  GROUP_MARK,
+  groupInbox,
+  inboxStart,
+  isTransientMember,
+  nameOf,
+  pageBounds,
+  parseStart,
+  transientMember,
+} from './store/schema.ts'
 
 export interface InboxClientOptions {
   ranges: InboxRanges
@@ -66,6 +72,8 @@ export interface InboxClientOptions {
   others?: OtherInboxes | undefined
   /** Default: nobody else ever has a session, and nothing was before. */
   leases?: NodeLeases
+  /** Whether a feature gate is open. Default: none is. */
+  isOpen?: ((gate: string) => boolean) | undefined
 }
 
 /** The other nodes, as feeds and QoS 0 need them. */
@@ -75,8 +83,9 @@ export interface OtherInboxes {
   led: () => readonly RangeDescriptor[]
 }
 
-/** Nodes that a QoS 0 message is sent on to at most, as its session moves. */
-const HOPS_MAX = 2
+/** First and longest pause between two checks whether a will has been published. */
+const WILL_POLL_MS_MIN = 4
+const WILL_POLL_MS_MAX = 250
 
 const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, look: () => {} }
 
@@ -91,11 +100,9 @@ export class InboxClient implements Inbox {
   readonly #observer: InboxObserver
   readonly #log: Logger
   readonly #host: FeedHost
-  readonly #qos0: Qos0Gate
+  readonly #qos0: Qos0Router
   readonly #source: FeedSource | null = null
-  readonly #passing: Passing | null = null
-  /** The next of several nodes. */
-  #turn = 0
+  readonly #isOpen: (gate: string) => boolean
   /** The same feeds as the observer's, found without making a key. */
   readonly #feeds = new Map<TenantId, Map<InboxId, QueueFeed>>()
   #publisher: WillPublisher | null = null
@@ -105,7 +112,8 @@ export class InboxClient implements Inbox {
   readonly #clock: Clock
   readonly #lostMembers: LostMembers
 
-  constructor({ ranges, observer, clock, defer, log, node, others, leases }: InboxClientOptions) {
+  constructor({ ranges, observer, clock, defer, log, node, others, leases, isOpen = () => false }: InboxClientOptions) {
+    this.#isOpen = isOpen
     this.#leases = leases ?? null
     this.lease = leases?.front ?? NO_LEASES
     this.#attaching = new Attaching({ ranges, clock, leases: leases?.front ?? null })
@@ -122,6 +130,7 @@ export class InboxClient implements Inbox {
       nodeIncarnation: () => leases?.front.incarnation ?? 1,
       covers: (key) => observer.covers(key),
       expired: (key, count) => this.#lose(key, 'expired', count),
+      undelivered: (key, count) => this.#lose(key, 'offline', count),
       closed: (feed) => this.#forget(feed),
       isMember: (group, connection) => observer.memberFeed(group, connection) !== undefined,
       givingUp: (count) => {
@@ -133,12 +142,21 @@ export class InboxClient implements Inbox {
       tickLater: (lazy) => this.#host.tickLater(lazy),
       send: (owner, filters) => this.#confirm(owner, filters),
     })
-    this.#qos0 = new Qos0Gate(ranges, clock)
+    const refused = (letters: readonly { name: string }[]) => {
+      for (const { name } of letters) this.#lose(parseStart(Buffer.from(name, 'latin1')), 'offline')
+    }
+    this.#qos0 = new Qos0Router({
+      ranges,
+      observer,
+      host: this.#host,
+      defer,
+      passing: others === undefined ? null : new Passing(others.peers, refused),
+      feedOf: (tenant, inbox) => this.#feeds.get(tenant)?.get(inbox),
+      isOpen,
+      dropped: (key) => this.#lose(key, 'offline'),
+    })
     if (others !== undefined) {
-      this.#source = new FeedSource({ ...others, clock, passed: (letter) => this.#passed(letter) })
-      this.#passing = new Passing(others.peers, (letters) => {
-        for (const { name } of letters) this.#lose(parseStart(Buffer.from(name, 'latin1')), 'offline')
-      })
+      this.#source = new FeedSource({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
     }
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
@@ -151,10 +169,27 @@ export class InboxClient implements Inbox {
     if (leases !== undefined) observer.nodeChanged = (range, effect) => leases.leaders.applied(range, effect)
   }
 
-  async head(key: InboxKey, msMax?: number): Promise<InboxHead | null> {
+  async head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null> {
     const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
+    if (willPending !== undefined) {
+      const answer = await this.#ranges.query(start, { type: 'head', key: start, wills: true }, options)
+      if (answer !== 'will-pending') return answer as InboxHead | null
+      willPending()
+    }
     return (await this.#ranges.query(start, { type: 'head', key: start }, options)) as InboxHead | null
+  }
+
+  async whenWillPublished(key: InboxKey, msMax: number): Promise<void> {
+    const start = startOf(key)
+    const untilMs = this.#clock.monotonic() + msMax
+    for (let pauseMs = WILL_POLL_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, WILL_POLL_MS_MAX)) {
+      const deadlineMs = untilMs - this.#clock.monotonic()
+      if (deadlineMs <= 0) return
+      const query = { type: 'head', key: start, wills: true } as const
+      if ((await this.#ranges.query(start, query, { deadlineMs }).catch(() => null)) !== 'will-pending') return
+      await new Promise<void>((resolve) => void this.#clock.after(pauseMs, resolve))
+    }
   }
 
   async attach(request: AttachRequest): Promise<Attached> {
@@ -172,6 +207,7 @@ export class InboxClient implements Inbox {
     const owner: Owner = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
     return {
       ...{ owner, sessionPresent, subscriptions, received, previous },
+      ...(response.willPending && { willPending: true }),
       groups: groupsOf(request, subscriptions),
       ended: ended === null ? null : { ...ended, groups: groupsOf(request, ended.subscriptions) },
     }
@@ -221,7 +257,11 @@ export class InboxClient implements Inbox {
   }
 
   insert(tenant: TenantId, insert: Insert, done: InsertDone): void {
-    insertAll(this.#ranges, tenant, insert, (target, later) => this.#passOn(tenant, insert, target, later), done)
+    insertAll(this.#qos0, tenant, insert, (target, later) => this.#qos0.pass(tenant, insert, target, later), done)
+  }
+
+  whenSent(done: () => void): void {
+    this.#qos0.whenSent(done)
   }
 
   open(owner: Owner, options: FeedOptions, sink: FeedSink): Feed {
@@ -285,9 +325,24 @@ export class InboxClient implements Inbox {
       open.heard()
       return open
     }
-    const gate = this.#gateOf(member)
-    const feed = new GroupFeed(this.#host, { key, name }, { owner: member, options, sink, gate })
-    gate.add(feed)
+    return this.#openMember(key, { owner: member, options, sink, gate: this.#gateOf(member) })
+  }
+
+  get acceptsTransientMembers(): boolean {
+    return this.#isOpen(TRANSIENT_MEMBERS)
+  }
+
+  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
+    const owner: Owner = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
+    const key = inboxStart(group.tenant, groupInbox(group))
+    // No packet id survives a clean session, so the feed need not wait for the connection's other groups.
+    return this.#openMember(key, { owner, options, sink, gate: new MemberGate(owner) })
+  }
+
+  #openMember(key: Uint8Array, member: GroupMemberOptions): Feed {
+    const name = nameOf(key)
+    const feed = new GroupFeed(this.#host, { key, name }, member)
+    member.gate.add(feed)
     const feeds = this.#observer.groups.get(name)
     if (feeds === undefined) this.#observer.groups.set(name, [feed])
     else feeds.push(feed)
@@ -340,6 +395,8 @@ export class InboxClient implements Inbox {
   }
 
   async renewed(incarnation: number): Promise<void> {
+    // Fencing the previous incarnation removes its transient members, whose connections are still open.
+    for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
 
@@ -383,69 +440,6 @@ export class InboxClient implements Inbox {
       // It stays marked pending: its route is made again at the next attach.
       if (error !== null) this.#log.warn({ err: error, inbox: owner.inbox }, 'Could not mark filters as routed')
     })
-  }
-
-  /** QoS 0: past the log, to the feed that is open here, or to the node where it is. */
-  #passOn(
-    tenant: TenantId,
-    insert: Insert,
-    target: InsertTarget,
-    later: (error: Error | null, result: InsertResult | null) => void,
-    hops = 0,
-  ): InsertResult | null {
-    if (this.#passHere(tenant, insert.message, target)) return 'ok'
-    const command = toCommand(tenant, insert, target)
-    this.#qos0.decide(command.key, target.incarnation, (error, answer) => {
-      if (error !== null || answer === null) return later(null, 'dropped')
-      if (typeof answer === 'object' && this.#passAway(command, answer.nodes, hops)) return later(null, 'ok')
-      const queue = typeof answer === 'object' ? answer.queue : answer === 'queue'
-      if (!queue) return later(null, answer === 'absent' ? 'absent' : 'dropped')
-      this.#ranges.mutateWith(command.key, command, (failure, response) => later(failure, response as InsertResult))
-    })
-    return null
-  }
-
-  #passHere(tenant: TenantId, message: Message, target: InsertTarget): boolean {
-    if (target.inbox.startsWith(GROUP_MARK)) return this.#passToMember(tenant, message, target)
-    const feed = this.#feeds.get(tenant)?.get(target.inbox)
-    if (!feed?.passes || feed.owner.incarnation !== target.incarnation) return false
-    feed.pass(message, target)
-    return true
-  }
-
-  #passToMember(tenant: TenantId, message: Message, target: InsertTarget): boolean {
-    const group = inboxStart(tenant, target.inbox)
-    const feeds = this.#observer.groups.get(nameOf(group)) ?? []
-    const open = feeds.every(({ passes }) => passes) ? feeds : feeds.filter(({ passes }) => passes)
-    const [first] = open
-    if (first === undefined) return false
-    const feed = isOrderedGroup(group) ? rendezvous(message.publisher, open) : first
-    // The next one is another one's.
-    feeds.push(...feeds.splice(feeds.indexOf(feed), 1))
-    feed.pass(message, target)
-    return true
-  }
-
-  /** To the node that has the session, or one of those with members of the group. */
-  #passAway(command: InsertCommand, nodes: readonly string[], hops: number): boolean {
-    const isOrdered = nodes.length > 1 && isOrderedGroup(command.key)
-    const node = isOrdered ? nodeOf(command.message.publisher, nodes) : nodes[this.#turn++ % nodes.length]
-    if (this.#passing === null || node === undefined || node === this.#host.node || hops >= HOPS_MAX) return false
-    const { key, incarnation, message, retain, subscriptionIds } = command
-    const letter = { type: 'pass', name: nameOf(key), incarnation, hops, message, retain, subscriptionIds } as const
-    this.#passing.send(node as HostId, letter)
-    return true
-  }
-
-  /** Another node thinks that the session is here. */
-  #passed({ name, incarnation, hops, message, retain, subscriptionIds }: PassLetter): void {
-    const key = parseStart(Buffer.from(name, 'latin1'))
-    const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
-    const settle = (error: Error | null, result: InsertResult | null) => {
-      if (error !== null || result !== 'ok') this.#lose(key, 'offline')
-    }
-    const insert: Insert = { message, targets: [target], dedup: null }
-    this.#passOn(key.tenant, insert, target, settle, hops + 1)
   }
 
   #gateOf(member: Owner): MemberGate<GroupFeed> {

@@ -10,8 +10,13 @@ import type { LeaseWatch } from './leases/contract.ts'
  * an attachment that was taken over fails with CONFLICT. Each mutation resolves when it is committed.
  */
 export interface Inbox {
-  /** The session of a client id as committed; null where there is none. */
-  head(key: InboxKey, msMax?: number): Promise<InboxHead | null>
+  /**
+   * The session of a client id as committed; null where there is none.
+   * @param willPending called if a will of the client id is being published: see {@link whenWillPublished}
+   */
+  head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null>
+  /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
+  whenWillPublished(key: InboxKey, msMax: number): Promise<void>
   /**
    * Creates, resumes or replaces the session and makes `connection` its owner, in one step (compare and set on the
    * incarnation). With `cleanStart` the old session is gone, with queue, subscriptions and will: the answer carries
@@ -42,6 +47,9 @@ export interface Inbox {
    * `done` is called once, when all of them are committed: results in the order of `targets`.
    */
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
+
+  /** Calls back when the QoS 0 messages of all earlier inserts have been handed to a feed, a queue or a link, or dropped. */
+  whenSent(done: () => void): void
 
   /**
    * Starts pushing the session's queue to its owner, from the oldest entry not yet acknowledged. At most `credit`
@@ -74,6 +82,14 @@ export interface Inbox {
    * again: what the client has and did not acknowledge stays with it.
    */
   openGroup(group: GroupKey, member: Owner, options: FeedOptions, sink: FeedSink): Feed
+  /**
+   * As {@link openGroup}, for a client with a clean session, which is a member only while the feed is open. The sink's `lost` is
+   * called if the queue refuses or removes the member.
+   * @param id unique for each call, across nodes and restarts
+   */
+  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
+  /** True once every node supports {@link openTransient}. */
+  readonly acceptsTransientMembers: boolean
 
   /** Stored sessions, page by page, in the order of their keys. */
   list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }>
@@ -177,6 +193,8 @@ export interface Attached {
   ended: { incarnation: number; subscriptions: InboxSubscription[]; groups: GroupKey[] } | null
   /** Connection and node of the owner before, where it had not detached: to be closed with 0x8E. */
   previous: { connection: string; node: string } | null
+  /** Set if the will of an earlier connection is being published: see {@link Inbox.whenWillPublished}. */
+  willPending?: true
 }
 
 export interface DetachRequest {
@@ -210,6 +228,8 @@ export interface Insert {
    * before `done`.
    */
   received?: (() => void) | undefined
+  /** Called before `done`, for each QoS 0 target whose message is forwarded to another node. */
+  sentTo?: ((node: string) => void) | undefined
 }
 
 /** Names a publish for ever; a {@link PublishNumber} may be given as it is. */
@@ -254,8 +274,10 @@ export interface FeedOptions {
    * would be its own, until it acknowledges something. 0 or absent: any time. It may change.
    */
   readonly silenceMs?: number
-  /** For groups: the session is not in the group, and nothing more comes. */
+  /** For groups: the session is not in the group, or the group's queue has ended, and nothing more comes. */
   absent?: () => void
+  /** For transient members of groups: the options that are applied to each entry. */
+  subscription?: () => SubscriptionOptions
 }
 
 /** One entry of a queue as it goes to the client. */
@@ -294,6 +316,8 @@ export interface Feed {
    * until the feed is closed. `packetId` is kept with the marker, for a group's entry whose id the front end chose.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
+  /** For groups: calls back when the queue has registered the member, or the feed has closed. */
+  whenOpen?(done: () => void): void
   /** Nothing more is pushed. Entries of a group that were not sent to the end go to other members. */
   close(): void
 }

@@ -34,6 +34,8 @@ export interface FeedHostOptions {
   lease: LeaseWatch
   /** Entries that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void
+  /** QoS 0 messages that a feed still held when it closed. */
+  undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /** Feeds that are not closed yet where their range is: so many more, or fewer. */
   givingUp: (count: number) => void
@@ -170,6 +172,10 @@ export class FeedHost {
 
   expired(key: InboxKey, count: number): void {
     this.#options.expired(key, count)
+  }
+
+  undelivered(key: InboxKey, count: number): void {
+    this.#options.undelivered(key, count)
   }
 
   givingUp(count: number): void {

@@ -10,6 +10,7 @@ import { type Message, remainingExpirySeconds } from '../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from './contract.ts'
 import { conflict } from './errors.ts'
 import type { FeedHost } from './feed-host.ts'
+import { HeldQos0 } from './held-qos0.ts'
 import type { News } from './remote/letters.ts'
 import type { WatchingFeed } from './remote/watches.ts'
 import type { Answer, Response, TrimCommand } from './store/command.ts'
@@ -62,6 +63,8 @@ export class QueueFeed implements Feed, WatchingFeed {
   /** Number of the last trim that is committed. */
   trimmed = 0
   #batch: FeedEntry[] = []
+  /** Null while no QoS 0 message waits for an entry. */
+  #held: HeldQos0 | null = null
 
   constructor(host: FeedHost, key: Uint8Array, name: string, owner: Owner, options: FeedOptions, sink: FeedSink) {
     this.#host = host
@@ -74,7 +77,11 @@ export class QueueFeed implements Feed, WatchingFeed {
 
   /** True where a QoS 0 message may pass what is stored: none of its kind waits before it. */
   get passes(): boolean {
-    return this.#state === 'open' && (!this.#queuesQos0 || this.#next > this.#tail)
+    return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
+  }
+
+  get isOpen(): boolean {
+    return this.#state === 'open'
   }
 
   /** Number of the trim with which all is trimmed that is acknowledged by now. */
@@ -157,16 +164,26 @@ export class QueueFeed implements Feed, WatchingFeed {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
-  /** A QoS 0 message that is kept nowhere. */
-  pass(message: Message, target: InsertTarget): void {
-    this.#batch.push(passingEntry(message, target))
+  /** A QoS 0 message that is kept nowhere. It follows the entry `after`, and every entry that this feed knows of. */
+  pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
+    const entry = passingEntry(message, target)
+    const last = Math.max(after, this.#tail)
+    if (this.#state === 'open' && this.#held === null && last < this.#next) this.#batch.push(entry)
+    else (this.#held ??= new HeldQos0(this.#options.bytesMax)).add(entry, last)
     this.#host.wake(this)
   }
 
   /** Pushes what may be pushed. Never from inside a call of the owner. */
   run(): void {
+    if (this.#state === 'opening') {
+      // Only messages above the memory limit leave before the feed is open.
+      this.#release(-1)
+      return this.#deliver()
+    }
     if (this.#state !== 'open') return
     this.#pump()
+    // QoS 0 does not wait for a client that has used up its credit, unless the queue may hold earlier QoS 0 messages.
+    this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
   }
@@ -240,8 +257,15 @@ export class QueueFeed implements Feed, WatchingFeed {
     return this.#outstandingBytes < bytesMax || this.#outstanding.size === 0
   }
 
+  #release(pushedUpTo: number): void {
+    if (this.#held === null) return
+    this.#held.release(pushedUpTo, this.#batch)
+    if (this.#held.length === 0) this.#held = null
+  }
+
   #push(entry: FeedEntry, bytes: number): void {
     const { sequence, message } = entry
+    this.#release(sequence - 1)
     this.#next = sequence + 1
     // Who had a standing one queued waits for it: the owner hears of it, and does not send it.
     const skips = sequence > this.#sentUpTo && !entry.standing
@@ -370,6 +394,8 @@ export class QueueFeed implements Feed, WatchingFeed {
   #end(): void {
     this.#state = 'closed'
     this.#batch = []
+    if (this.#held !== null) this.#host.undelivered(this.owner, this.#held.length)
+    this.#held = null
     this.#forget(Number.POSITIVE_INFINITY)
     this.#host.closed(this)
   }

@@ -4,16 +4,21 @@ import { remainingExpirySeconds } from '../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from './contract.ts'
 import { conflict } from './errors.ts'
 import type { FeedHost } from './feed-host.ts'
+import { HeldQos0 } from './held-qos0.ts'
 import type { MemberGate } from './member-gate.ts'
 import type { WatchingFeed } from './remote/watches.ts'
 import type { Command, Response } from './store/command.ts'
 import { passingEntry } from './store/entry.ts'
+import { forMember } from './store/group-entries.ts'
+import { isTransientMember, parseStart } from './store/schema.ts'
 
 /** Fewer acknowledgements wait for company, unless they are a good part of what the client takes. */
 const TRIM_MIN = 64
 
 /** QoS 0 messages that wait for the feed to open. */
 const EARLY_MAX = 1_024
+/** Maximum wait of a QoS 0 message for an entry, which may have been reassigned to another member since the lookup. */
+const HOLD_MS_MAX = 2_000
 
 export interface GroupMemberOptions {
   owner: Owner
@@ -44,7 +49,15 @@ export class GroupFeed implements Feed, WatchingFeed {
   readonly #gate: MemberGate<GroupFeed>
   /** `silent`: others get its share until the client acknowledges something. */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
+  /** In delivery order. Only the part before the first unbound entry may be pushed. */
   #batch: FeedEntry[] = []
+  /** QoS 2 entries of the batch whose packet id is not committed yet. */
+  readonly #unbound = new Set<FeedEntry>()
+  readonly #held: HeldQos0
+  /** The highest sequence that was assigned to this feed. */
+  #takenUpTo = 0
+  #cancelHold: (() => void) | null = null
+  readonly #onOpen: (() => void)[] = []
   /** Assigned before the answer to the opening: what is owed comes first. */
   #early: FeedEntry[] = []
   /** Entries that came and whose trim is not committed, with the packet ids that were taken for them; 0 = none. */
@@ -68,6 +81,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#options = member.options
     this.#sink = member.sink
     this.#gate = member.gate
+    this.#held = new HeldQos0(member.options.bytesMax)
   }
 
   get watchedAs(): string {
@@ -76,7 +90,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   /** True where a QoS 0 message may be given to the client: soon, at the latest. */
   get passes(): boolean {
-    return this.#state === 'open' || (this.#state === 'opening' && this.#batch.length < EARLY_MAX)
+    return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
 
   /** Its member's name. */
@@ -86,6 +100,11 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   open(): void {
     this.#host.listen(this)
+  }
+
+  whenOpen(done: () => void): void {
+    if (this.#state === 'opening') this.#onOpen.push(done)
+    else done()
   }
 
   /** Also where effects may have been missed: asks for what it is owed. */
@@ -101,10 +120,11 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null) return this.#host.retry(this, () => this.heard(), error)
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
       else if (response === 'conflict') this.lost('taken-over')
+      else if (response === 'quota') this.lost('removed')
       else {
         // Other groups of the connection do not wait for it.
         this.#end()
-        this.#host.refused(this, 'the session is not a member of the group')
+        if (!isTransientMember(this)) this.#host.refused(this, 'the session is not a member of the group')
         this.#options.absent?.()
       }
     })
@@ -112,12 +132,17 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   assigned(entry: FeedEntry): void {
     if (this.#state === 'opening') this.#early.push(entry)
-    else if (this.#state === 'open' && !this.#known.has(entry.sequence)) this.#take(entry)
+    else if (this.#state === 'open') {
+      if (this.#known.has(entry.sequence)) this.#takenUpTo = Math.max(this.#takenUpTo, entry.sequence)
+      else this.#take(this.#adapt(entry))
+      this.#release(this.#takenUpTo)
+    }
   }
 
-  /** A QoS 0 message that is kept nowhere. */
-  pass(message: Message, target: InsertTarget): void {
-    this.#batch.push(passingEntry(message, target))
+  /** A QoS 0 message that is kept nowhere. It follows the entry `after`. */
+  pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
+    this.#held.add(this.#adapt(passingEntry(message, target)), after)
+    this.#release(this.#takenUpTo)
     this.#host.wake(this)
   }
 
@@ -137,15 +162,16 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#host.retry(this, () => this.received(sequence, packetId, done), error)
       }
+      // The queue has removed a transient member together with its entries, so no marker is needed.
+      if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
   }
 
   run(): void {
     if (this.#state !== 'open' || this.#batch.length === 0) return
-    const batch = this.#batch
-    this.#batch = []
-    this.#sink.entries(batch)
+    const blocked = this.#unbound.size === 0 ? -1 : this.#batch.findIndex((entry) => this.#unbound.has(entry))
+    if (blocked !== 0) this.#sink.entries(this.#batch.splice(0, blocked < 0 ? this.#batch.length : blocked))
   }
 
   tick(): void {
@@ -154,6 +180,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   close(): void {
     if (this.#state === 'closed') return
+    this.#unbindUnsent()
     this.#end()
     this.#left = true
     if (this.#acknowledged.length > 0) this.#trim()
@@ -161,9 +188,19 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#leave()
   }
 
+  /** The client has never seen these QoS 2 entries. Without a packet id they go back to the group with the others. */
+  #unbindUnsent(): void {
+    for (const { qos, dup, sequence } of this.#batch) {
+      if (qos !== 2 || dup) continue
+      const command = { type: 'member-bind', ...this.#names(), sequence, packetId: 0, released: false } as const
+      this.#host.ranges.mutateWith(this.key, command, () => {})
+    }
+  }
+
   /** Tried until it is said, or the connection is a member anew: what the group gives one that is not there waits for it. */
   #leave(): void {
-    this.#host.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error) => {
+    this.#host.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
+      if (hasEnded(response)) this.#options.absent?.()
       if (error === null || (error instanceof BrokerError && error.code === 'CLOSED')) return this.#host.givingUp(-1)
       const again = () => (this.#host.isMember(this) ? this.#host.givingUp(-1) : this.#leave())
       this.#host.retry(this, again, error)
@@ -172,7 +209,9 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    this.#end()
+    // The connection of a transient member stays open, and completes what it has.
+    if (isTransientMember(this) && reason !== 'closed') this.close()
+    else this.#end()
     this.#sink.lost(reason)
   }
 
@@ -189,7 +228,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     for (const entry of owed) this.assigned(entry)
     for (const entry of this.#early) this.assigned(entry)
     this.#early = []
+    this.#release(this.#takenUpTo)
     this.run()
+    this.#notifyOpen()
     if (this.#acknowledged.length > 0) this.#host.tickLater(this)
   }
 
@@ -229,14 +270,44 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.heard()
   }
 
+  #notifyOpen(): void {
+    for (const done of this.#onOpen.splice(0)) done()
+  }
+
+  #adapt(entry: FeedEntry): FeedEntry {
+    const options = this.#options.subscription?.()
+    return options === undefined ? entry : forMember(entry, { options })
+  }
+
+  /** Moves the QoS 0 messages that may follow that entry into the batch. */
+  #release(takenUpTo: number): void {
+    if (this.#held.length === 0 || this.#state !== 'open') return
+    const before = this.#held.length
+    this.#held.release(takenUpTo, this.#batch)
+    if (this.#held.length < before) {
+      this.#host.wake(this)
+      this.#cancelHold?.()
+      this.#cancelHold = null
+    }
+    if (this.#held.length === 0) return
+    this.#cancelHold ??= this.#host.after(HOLD_MS_MAX, () => {
+      this.#cancelHold = null
+      this.#release(Number.POSITIVE_INFINITY)
+    })
+  }
+
   #take(entry: FeedEntry): void {
     const { message } = entry
+    this.#release(entry.sequence - 1)
+    this.#takenUpTo = Math.max(this.#takenUpTo, entry.sequence)
     this.#known.set(entry.sequence, 0)
     if (message !== null && message.expirySeconds >= 0 && remainingExpirySeconds(message, this.#host.nowMs()) === 0) {
       this.#host.expired(this.member, 1)
       this.#noteDone(entry.sequence)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
+      this.#unbound.add(entry)
+      this.#batch.push(entry)
       this.#gate.whenOpen(() => this.#bind(entry, packetIds))
     } else this.#push(entry)
   }
@@ -261,6 +332,9 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (response === 'done') {
         entry.packetId = packetId
         this.#push(entry)
+      } else if (this.#unbound.delete(entry)) {
+        this.#batch.splice(this.#batch.indexOf(entry), 1)
+        this.#host.wake(this)
       }
       if (this.#doubtful[0] !== binding) return
       this.#doubtful.shift()
@@ -281,7 +355,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   #push(entry: FeedEntry): void {
     this.#known.set(entry.sequence, entry.packetId)
-    this.#batch.push(entry)
+    if (!this.#unbound.delete(entry)) this.#batch.push(entry)
     this.#host.wake(this)
     if (entry.qos === 0) return this.#noteDone(entry.sequence)
     this.#outstanding.add(entry.sequence)
@@ -308,8 +382,11 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (error !== null && this.#state !== 'closed') {
       for (const sequence of sequences) this.#acknowledged.push(sequence)
       this.#host.tickLater(this)
-    } else if (response === 'conflict') this.lost('taken-over')
-    else for (const sequence of sequences) this.#free(sequence)
+      return
+    }
+    if (response !== 'conflict' || isTransientMember(this)) for (const sequence of sequences) this.#free(sequence)
+    if (response === 'conflict') this.lost('taken-over')
+    else if (hasEnded(response)) this.#options.absent?.()
   }
 
   #free(sequence: number): void {
@@ -322,8 +399,17 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#state = 'closed'
     this.#batch = []
     this.#doubtful = []
+    if (this.#held.length > 0) this.#host.undelivered(parseStart(this.key), this.#held.length)
+    this.#held.release(Number.POSITIVE_INFINITY, [])
+    this.#cancelHold?.()
+    this.#notifyOpen()
     this.#unwatch?.()
     this.#gate.remove(this)
     this.#host.closed(this)
   }
+}
+
+/** True if the command ended the group's queue, because it is empty and has only transient members. */
+function hasEnded(response: Response | null): boolean {
+  return typeof response === 'object' && response?.type === 'left'
 }

@@ -13,6 +13,7 @@ import { commandBytesOf } from './store/command-bytes.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 
 export type * from './contract.ts'
+export { INBOX_FEATURES } from './features.ts'
 export type { InboxRanges } from './feed-host.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
@@ -38,13 +39,15 @@ export interface InboxOptions {
   incarnations: Incarnations
   /** Default: nobody else is, nor ever was. */
   leases?: LeasePorts | undefined
+  /** Whether a feature gate is open. Default: none is. */
+  isOpen?: ((gate: string) => boolean) | undefined
 }
 
 const ALONE: LeasePorts = { landscape: () => [], send: () => {}, attach: () => {}, lonely: () => true }
 
 /** The `inbox` service of one node: its ranges, its feeds, its client. */
 export function createInbox(options: InboxOptions): Inbox & { readonly stored: StoredTenants } {
-  const { clock, defer, log, node, incarnations, others, leases: ports = ALONE } = options
+  const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = ALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
     ...{ node, incarnations, clock, defer, log, ports },
@@ -52,7 +55,7 @@ export function createInbox(options: InboxOptions): Inbox & { readonly stored: S
   })
   const { watch } = leases.leaders
   const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
-  const client: InboxClient = new InboxClient({ ranges, observer, clock, defer, log, node, others, leases })
+  const client: InboxClient = new InboxClient({ ranges, observer, clock, defer, log, node, others, leases, isOpen })
   leases.front.renew = (incarnation) => client.renewed(incarnation)
   return client
 }

@@ -4,9 +4,9 @@
  * Hot path: one command and one callback for each target, nothing else (bench: `insert`).
  */
 import type { InboxId, TenantId } from '../base/ids.ts'
-import type { MutateOptions } from '../kv/client/client.ts'
+import type { Message } from '../base/message.ts'
+import type { Done, MutateOptions } from '../kv/client/client.ts'
 import type { Insert, InsertResult, InsertTarget } from './contract.ts'
-import type { InboxRanges } from './feed-host.ts'
 import type { InsertCommand, Response } from './store/command.ts'
 import { inboxStart } from './store/schema.ts'
 
@@ -18,23 +18,30 @@ export type PassOn = (
   later: (error: Error | null, result: InsertResult | null) => void,
 ) => InsertResult | null
 
-export function insertAll(
-  ranges: InboxRanges,
-  tenant: TenantId,
-  insert: Insert,
-  passOn: PassOn,
-  done: InsertDone,
-): void {
+/** Where QoS 1 and 2 inserts are proposed. */
+export interface InsertLog {
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
+  /** Called after the publisher was notified that the message could not be stored. */
+  failed?(tenant: TenantId, message: Message, error: Error): void
+}
+
+export function insertAll(ranges: InsertLog, tenant: TenantId, insert: Insert, passOn: PassOn, done: InsertDone): void {
   const { targets, received } = insert
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
-    const answered = (error: Error | null, response: Response | null) =>
-      error === null ? done(null, [response as InsertResult]) : done(error, null)
+    const answered = (error: Error | null, response: Response | null) => {
+      if (error === null) return done(null, [response as InsertResult])
+      done(error, null)
+      ranges.failed?.(tenant, insert.message, error)
+    }
     ranges.mutateWith(command.key, command, answered, received && { received })
     return
   }
   const options = received && whenAllReceived(targets, received)
-  const open = new OpenInsert(targets.length, done)
+  const open = new OpenInsert(targets.length, (error, results) => {
+    done(error, results)
+    if (error !== null) ranges.failed?.(tenant, insert.message, error)
+  })
   for (let i = 0; i < targets.length; i++) {
     const target = targets[i]!
     if (target.qos > 0) {

@@ -11,6 +11,7 @@ import {
   groupInbox,
   inboxEnd,
   inboxStart,
+  isTransientMember,
   KIND_GROUP,
   ownEnd,
   parseGroupInbox,
@@ -85,6 +86,7 @@ export class LostMembers {
     const group = parseGroupInbox(parseStart(start))
     if (stored === undefined || group === null) return
     for (const member of decodeGroup(stored).members) {
+      if (isTransientMember(member)) continue
       const session = { tenant: group.tenant, inbox: member.inbox as InboxKey['inbox'] }
       if (!(await this.#isMember(session, member, group))) await this.#options.found(session, member.incarnation, group)
     }

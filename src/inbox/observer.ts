@@ -46,6 +46,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   readonly #defer: (callback: () => void) => void
   /** What is open here, by id. */
   readonly #open = new Map<string, RangeDescriptor>()
+  /** Ids of the open ranges that have a replica on another node. */
+  readonly #replicated = new Set<string>()
   readonly #readers = new Map<string, Reader>()
   #host: FeedHost | null = null
   #source: FeedSource | null = null
@@ -61,6 +63,11 @@ export class InboxObserver implements RangeObserver<Effect> {
   constructor(log: Logger, defer: (callback: () => void) => void) {
     this.#log = log
     this.#defer = defer
+  }
+
+  /** True if no open range has another replica. Every acknowledged write to them has then been applied here. */
+  get isOnlyReplica(): boolean {
+    return this.#replicated.size === 0
   }
 
   /** The one of this very attachment. */
@@ -86,6 +93,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** The range may have gone on without this node hearing of it. */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
+    this.#noteReplicas(range)
     this.#readers.set(range.id, reader)
     this.#countStored(range, reader)
     this.#listenAgain(range)
@@ -95,6 +103,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
     this.#open.set(child.id, child)
+    this.#noteReplicas(child)
     this.#readers.set(child.id, reader)
     this.#countStored(child, reader, parent.id)
     this.#source?.split(parent, child)
@@ -119,6 +128,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   applied(range: RangeDescriptor, { effects, leader }: Applied<Effect>): void {
     const source = this.#source !== null && this.#source.watched > 0 ? this.#source : null
     if (!leader) source?.follows(range)
+    this.#noteReplicas(range)
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'node') this.nodeChanged(range.id, effect)
@@ -174,7 +184,13 @@ export class InboxObserver implements RangeObserver<Effect> {
     }
   }
 
+  #noteReplicas({ id, replicas }: RangeDescriptor): void {
+    if (replicas.length > 1) this.#replicated.add(id)
+    else this.#replicated.delete(id)
+  }
+
   #forget(range: RangeDescriptor): void {
+    this.#replicated.delete(range.id)
     this.#open.delete(range.id)
     this.#readers.delete(range.id)
     for (const count of this.#counts) count.moved(range.id, null)

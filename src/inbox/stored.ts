@@ -9,6 +9,7 @@ import { decodeSession, decodeTally } from './store/records.ts'
 import {
   GROUP_MARK,
   inboxEnd,
+  isTransientMember,
   KIND_GROUP,
   KIND_INDEX,
   KIND_SESSION,
@@ -214,7 +215,7 @@ export class StoredCount {
       stored.bytes += bytes
     }
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
-      stored.members += decodeGroup(cursor.value).members.length
+      stored.members += decodeGroup(cursor.value).members.filter((member) => !isTransientMember(member)).length
     }
     this.#found(tenant, stored)
     for (let left = NEAR; this.#more && compareBytes(cursor.key, end) < 0; left--) {

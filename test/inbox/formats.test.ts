@@ -354,6 +354,13 @@ const answers: EachType<Extract<Answer, { type: string }>> = {
     { type: 'entries', sequences: [300], values: [RELEASED_VALUE], examined: 400 },
     '0101090404747970650607656e74726965730973657175656e636573080104ac020676616c7565730801070112086578616d696e6564049003',
   ],
+  locations: [
+    {
+      type: 'locations',
+      locations: ['absent', null, { receivers: [{ inbox: 'c2', node: 'n1', after: 300 }], queue: true }],
+    },
+    '01010902047479706506096c6f636174696f6e73096c6f636174696f6e7308030606616273656e74010902097265636569766572730801090305696e626f7806026332046e6f646506026e3105616674657204ac0205717565756503',
+  ],
   online: [
     { type: 'online', nodes: ['n1'], queue: true },
     '01010903047479706506066f6e6c696e65056e6f646573080106026e3105717565756503',
@@ -395,7 +402,13 @@ frozen<Letter>(
     },
     decode: (bytes) => readLetters(bytes).letters[0],
   },
-  letters,
+  {
+    ...letters,
+    'pass with a position': [
+      { ...letters.pass[0], position: { inbox: 'c2', after: 300 } },
+      '01ac0204057400633100ac0201010205ac022101054318bcfe568000000000012c00030002000000020000612f62703101016869 026332 ac02',
+    ],
+  },
 )
 
 const ended = { incarnation: 300, reason: 'replaced' } as const

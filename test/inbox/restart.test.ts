@@ -76,7 +76,7 @@ test('what members held goes to others, but for QoS 2 on its way', async () => {
   await before.insert('1', [target], 2)
   await before.insert('2', [{ ...target, qos: 1 }], 1)
   await before.settle()
-  expect(client.seen).toEqual(['2', '1'])
+  expect(client.seen).toEqual(['1', '2'])
   const after = (await before.restart()).start()
   await after.advance(50)
   const other = await join(after, 'b')

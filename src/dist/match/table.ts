@@ -6,6 +6,7 @@ import type { DistStats, Receiver, Route, RouteChange, TopicEntry } from '../con
 import { FIRST_KEY, keyAfter, LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
 import { buildEntry, type CachedTopic } from './entry.ts'
+import { GroupQueueIndex } from './group-queues.ts'
 import { Interner, LevelBuffer } from './interner.ts'
 import { RouteTrie } from './trie.ts'
 
@@ -46,6 +47,7 @@ interface OpenRange {
  * then: at a split or merge nothing is lost in between.
  */
 export class RouteTable implements RangeObserver<RouteChange> {
+  readonly groupQueues = new GroupQueueIndex()
   readonly #options: RouteTableOptions
   #levels!: Interner
   #trie!: RouteTrie
@@ -181,6 +183,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #clear(): void {
     const { seed, cacheBytesMax, defer } = this.#options
     this.#cache?.clear()
+    this.groupQueues.clear()
     this.#levels = new Interner(seed)
     this.#trie = new RouteTrie(this.#levels, seed)
     this.#cache = new MatchCache(this.#levels, cacheBytesMax, defer)
@@ -197,11 +200,13 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #add(route: Route, stamp: number): void {
     const { tenant, filter, receiver, incarnation } = route
     if (this.#trie.add(tenant, filter, receiver, incarnation, stamp)) this.#cache.invalidate(tenant, filter)
+    this.groupQueues.update(route, true)
   }
 
   #remove(route: Route): void {
     const { tenant, filter, receiver } = route
     if (this.#trie.remove(tenant, filter, receiver)) this.#cache.invalidate(tenant, filter)
+    this.groupQueues.update(route, false)
   }
 
   #load(range: OpenRange): void {
@@ -280,6 +285,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       if (this.#isHeld(routeKey(route), routes.stamp(id))) continue
       this.#trie.removeRoute(id)
       this.#cache.invalidate(tenant, filter)
+      this.groupQueues.update(route, false)
     }
     this.#sweep = 0
     this.#leftovers = false

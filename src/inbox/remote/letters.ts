@@ -32,6 +32,11 @@ export interface PassLetter {
   message: Message
   retain: boolean
   subscriptionIds: readonly number[]
+  /**
+   * The group member that is to get it (empty for a session), and the queue entry that it must follow. Sent only when the gate
+   * `qos0-order` is open, because earlier releases cannot read it.
+   */
+  position?: { inbox: string; after: number }
 }
 
 export type News =
@@ -48,7 +53,7 @@ export type News =
 const LETTERS_FORMAT = 1
 /** The newest one. A stream has the newest that both its nodes know. */
 export const NEWS_FORMAT = 3
-const LETTERS = ['watch', 'unwatch', 'limit', 'pass'] as const
+const LETTERS = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
 const NEWS = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
@@ -69,7 +74,7 @@ export class LetterWriter {
       writer.varint(stream)
       this.#empty = false
     }
-    writer.u8(LETTERS.indexOf(letter.type))
+    writer.u8(LETTERS.indexOf(letter.type === 'pass' && letter.position !== undefined ? 'pass-after' : letter.type))
     writer.text(letter.name)
     if (letter.type === 'limit') writer.varint(letter.upTo)
     else if (letter.type === 'pass') writePass(writer, letter)
@@ -82,13 +87,17 @@ export class LetterWriter {
   }
 }
 
-function writePass(writer: Writer, { incarnation, hops, message, retain, subscriptionIds }: PassLetter): void {
+function writePass(writer: Writer, letter: PassLetter): void {
+  const { incarnation, hops, message, retain, subscriptionIds, position } = letter
   writer.varint(incarnation)
   writer.u8(hops)
   writer.u8(retain ? 1 : 0)
   writer.varint(subscriptionIds.length)
   for (const id of subscriptionIds) writer.varint(id)
   writer.message(message)
+  if (position === undefined) return
+  writer.text(position.inbox)
+  writer.varint(position.after)
 }
 
 /** Throws STORAGE_FAILED where they make no sense. */
@@ -104,12 +113,15 @@ function readLetter(reading: Reading): Letter {
   const type = oneOf(LETTERS, reading.u8())
   const name = reading.text()
   if (type === 'limit') return { type, name, upTo: reading.varint() }
-  if (type !== 'pass') return { type, name, connection: reading.text() }
+  if (type !== 'pass' && type !== 'pass-after') return { type, name, connection: reading.text() }
   const incarnation = reading.varint()
   const hops = reading.u8()
   const retain = reading.u8() === 1
   const subscriptionIds = readIds(reading)
-  return { type, name, incarnation, hops, message: kept(reading.message()), retain, subscriptionIds }
+  const message = kept(reading.message())
+  const letter: PassLetter = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
+  if (type === 'pass-after') letter.position = { inbox: reading.text(), after: reading.varint() }
+  return letter
 }
 
 function readIds(reading: Reading): number[] {

@@ -196,15 +196,38 @@ export interface AttachedAnswer {
   previous: { connection: string; node: string } | null
   /** The last sequence of its queue. Older builds do not say. */
   tail?: number
+  /** Set while a will of an earlier connection is being published. Earlier releases never set it. */
+  willPending?: true
 }
 
+export interface InboxRef {
+  key: Uint8Array
+  incarnation: number
+}
+
+/** A connected session, or a connected member of a group. */
+export interface Receiver {
+  /** Name of the group member; empty for a session. */
+  inbox: string
+  node: string
+  /** Sequence of the last queue entry for this receiver; 0 if there is none. */
+  after: number
+}
+
+/** Where a QoS 0 message for an inbox goes. `queue`: it is stored if no receiver takes it. */
+export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
+
 export type Query =
-  | { type: 'head'; key: Uint8Array }
+  /** With `wills`, the answer is `will-pending` while a will of this client id is being published. Earlier releases ignore it. */
+  | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
   /** Entries of the queue in [from, to], at most so many; `bytesMax` is exceeded by one entry at most. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
-  /** Where a QoS 0 message for a session goes, or what becomes of it. */
-  | { type: 'qos0'; key: Uint8Array; incarnation: number }
+  /**
+   * Where a QoS 0 message for a session goes, or what becomes of it. With `others` the answer is `locations`, for this inbox and
+   * for those. Earlier releases ignore the field.
+   */
+  | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Heads in [from, to), as far as the range goes. */
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
@@ -220,6 +243,9 @@ export type Answer =
   | 'absent'
   | 'drop'
   | 'queue'
+  | 'will-pending'
+  /** Null for an inbox outside of this range. */
+  | { type: 'locations'; locations: (Location | null)[] }
   /** Nodes of the session's owner, or of the group's members; `queue`: it may wait where none of them takes it. */
   | { type: 'online'; nodes: string[]; queue: boolean }
   /** `last`: the last inbox that was looked at; null: there was none. */

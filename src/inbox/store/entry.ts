@@ -98,7 +98,7 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
 }
 
 /** A QoS 0 message that goes past the queue. */
-export function passingEntry(message: Message, { retain, subscriptionIds }: InsertTarget): FeedEntry {
+export function passingEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
   const place = { sequence: 0, packetId: 0, dup: false, released: false }
   return { ...place, qos: 0, message, retain, standing: false, subscriptionIds }
 }

@@ -51,7 +51,7 @@ export function give(draft: Draft, opened: Opened, member: GroupMember, sequence
 }
 
 /** As the member's subscription asks for it. */
-export function forMember(entry: FeedEntry, { options }: GroupMember): FeedEntry {
+export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'options'>): FeedEntry {
   if (entry.released) return entry
   entry.qos = entry.qos < options.qos ? entry.qos : options.qos
   entry.retain = entry.retain && options.retainAsPublished
@@ -77,7 +77,12 @@ export function assignedTo(draft: Draft, opened: Opened, member: GroupMember): A
 }
 
 function assignedStart({ box, tally }: Opened, member: GroupMember): Buffer {
-  return textKey(partStart(box.key, tally.incarnation, PART_ASSIGNED), `${member.inbox}\0`)
+  return assignedPrefix(box.key, tally.incarnation, member.inbox)
+}
+
+/** Common prefix of the keys that record which entries a member has. */
+export function assignedPrefix(start: Uint8Array, incarnation: number, member: string): Buffer {
+  return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
 }
 
 export function assignedKey(opened: Opened, member: GroupMember, sequence: number): Buffer {

@@ -6,28 +6,37 @@
  * given to nobody else [MQTT-4.8.2-5]. In an ordered group it belongs to its publisher's member, also while that one has no
  * room: see `group-lines.ts`. The tally's `window` is the last sequence looked at: what is above it was never
  * assigned and may be dropped at the limit.
+ *
+ * A client with a clean session is a *transient* member: it is added when its feed opens, and removed when its feed closes or its
+ * node is fenced. It never creates a queue, and keeps one alive only until it is empty. Nodes open such feeds only when the gate
+ * `transient-members` is open, so replicas of earlier releases never apply these commands.
  */
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import type { Draft } from './draft.ts'
 import { releaseEntry, removeEntry } from './entries.ts'
-import { decodeEntry } from './entry.ts'
+import { decodeEntry, isReleased } from './entry.ts'
 import { assignAll, giveBack } from './group-assign.ts'
 import { type Assigned, assignedKey, assignedTo, forMember, type Opened, onlineMembers } from './group-entries.ts'
 import { moveLines } from './group-lines.ts'
 import type { GroupMember } from './group-record.ts'
 import { admit } from './nodes.ts'
 import { newTally, toTallyLimits } from './records.ts'
-import { partsBounds } from './schema.ts'
+import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import { Writer } from './wire.ts'
 
 const AWAY = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
+/** Maximum transient members of one queue. All members are in one record, which every batch rewrites. */
+const TRANSIENT_MEMBERS_MAX = 1_000
+/** Entries reach the feed of a transient member unchanged, and the feed applies the subscription's options. */
+const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
+
 export function join(draft: Draft, command: JoinCommand): Response {
   const box = draft.box(command.key)
   const { filtersMax: membersMax } = command.limits
-  const members = box.group.get()?.members ?? []
+  const members = box.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
   if (membersMax > 0 && members.length >= membersMax && !members.some(({ inbox }) => inbox === command.member)) {
     return 'quota'
   }
@@ -59,15 +68,26 @@ export function leave(draft: Draft, command: Extract<Command, { type: 'leave' }>
   if (command.incarnation !== null && member.incarnation > command.incarnation) {
     return { type: 'left', endedIncarnation: null }
   }
+  draft.count.members--
+  return { type: 'left', endedIncarnation: removeMember(draft, opened, member) }
+}
+
+/** Returns the incarnation of the group if it ends with this member, else null. */
+function removeMember(draft: Draft, opened: Opened, member: GroupMember): number | null {
   giveBack(draft, opened, member)
   for (const { sequence } of assignedTo(draft, opened, member)) endEntry(draft, opened, member, sequence)
-  opened.group.members.splice(at, 1)
-  draft.count.members--
-  if (opened.group.members.length > 0) {
-    assignAll(draft, opened)
-    return { type: 'left', endedIncarnation: null }
+  opened.group.members.splice(opened.group.members.indexOf(member), 1)
+  return assignOrEnd(draft, opened)
+}
+
+/** Returns the incarnation of the group if no member needs its queue any more, else null. */
+function assignOrEnd(draft: Draft, opened: Opened): number | null {
+  const { members } = opened.group
+  if (members.length === 0 || (opened.tally.messages === 0 && members.every(isTransientMember))) {
+    return endGroup(draft, opened)
   }
-  return { type: 'left', endedIncarnation: endGroup(draft, opened) }
+  assignAll(draft, opened)
+  return null
 }
 
 function endGroup(draft: Draft, { box, tally }: Opened): number {
@@ -86,7 +106,13 @@ function endGroup(draft: Draft, { box, tally }: Opened): number {
 export function openMember(draft: Draft, command: MemberOpenCommand): Response {
   if (!admit(draft, command.node, command.nodeIncarnation)) return 'conflict'
   const opened = open(draft, command.key)
-  const member = opened?.group.members.find(({ inbox }) => inbox === command.member)
+  let member = opened?.group.members.find(({ inbox }) => inbox === command.member)
+  if (opened !== null && member === undefined && isTransientMember({ inbox: command.member })) {
+    const { members } = opened.group
+    if (members.filter(isTransientMember).length >= TRANSIENT_MEMBERS_MAX) return 'quota'
+    member = { inbox: command.member, incarnation: 0, options: UNCHANGED, connection: '', attachment: 0, ...AWAY }
+    members.push(member)
+  }
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
   const wasAway = member.connection === ''
@@ -105,18 +131,33 @@ export function openMember(draft: Draft, command: MemberOpenCommand): Response {
 export function closeMember(draft: Draft, command: Extract<Command, { type: 'member-close' }>): Response {
   const found = findMember(draft, command)
   if (found === null) return 'none'
+  if (isTransientMember(found.member)) return closeTransient(draft, found.opened, found.member)
   giveBack(draft, found.opened, found.member)
   found.member.connection = ''
   assignAll(draft, found.opened)
   return 'done'
 }
 
+/** QoS 2 entries that are bound to a packet id of this member go to no other member [MQTT-4.8.2-5]. */
+function closeTransient(draft: Draft, opened: Opened, member: GroupMember): Response {
+  const { box, tally } = opened
+  const { length: count } = assignedTo(draft, opened, member).filter(({ packetId, sequence }) => {
+    const value = packetId === 0 ? undefined : draft.entry(box, tally.incarnation, sequence)
+    return value !== undefined && !isReleased(value)
+  })
+  if (count > 0) draft.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
+  return doneOrEnded(removeMember(draft, opened, member))
+}
+
+function doneOrEnded(endedIncarnation: number | null): Response {
+  return endedIncarnation === null ? 'done' : { type: 'left', endedIncarnation }
+}
+
 export function trimMember(draft: Draft, command: MemberTrimCommand): Response {
   const found = findMember(draft, command)
   if (found === null) return 'conflict'
   for (const sequence of command.sequences) endEntry(draft, found.opened, found.member, sequence)
-  assignAll(draft, found.opened)
-  return 'done'
+  return doneOrEnded(assignOrEnd(draft, found.opened))
 }
 
 /** Binds an entry to a packet id before it is sent, or says that PUBREC came. */

@@ -1,14 +1,25 @@
 /** Reads: heads, pages of a queue, lists. Bounded answers that say where to go on. */
-import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription } from '../contract.ts'
-import type { Answer, Query } from './command.ts'
+import type { Answer, InboxRef, Location, Query } from './command.ts'
+import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
-import { decodeSession, decodeSubscription, decodeTally, type Session, sessionEndMs, type Tally } from './records.ts'
+import {
+  decodeNumbers,
+  decodeSession,
+  decodeSubscription,
+  decodeTally,
+  type Session,
+  sessionEndMs,
+  type Tally,
+} from './records.ts'
 import {
   after,
+  isGroupStart,
   KIND_GROUP,
+  KIND_NUMBERS,
   KIND_SESSION,
   KIND_TALLY,
   PART_ENTRY,
@@ -25,6 +36,7 @@ import { walk } from './walk.ts'
 export function query(request: Query, reader: Reader, context: QueryContext): Answer {
   switch (request.type) {
     case 'head': {
+      if (request.wills && hasPendingWill(reader, request.key)) return 'will-pending'
       const session = readSession(reader, request.key)
       if (session === null || sessionEndMs(session) <= context.nowMs) return null
       return headOf(request.key, session, readTally(reader, request.key)!)
@@ -41,11 +53,16 @@ export function query(request: Query, reader: Reader, context: QueryContext): An
     case 'entries':
       return readEntries(request, reader)
     case 'qos0': {
-      const tally = readTally(reader, request.key)
-      if (tally === null || tally.incarnation !== request.incarnation) return 'absent'
-      const nodes = nodesOf(request.key, tally, reader)
-      const queue = tally.limits.queueQos0
-      if (nodes.length > 0) return { type: 'online', nodes, queue }
+      if (request.others !== undefined) {
+        const locations = [request, ...request.others].map((inbox) =>
+          within(inbox.key, context.boundary) ? locate(inbox, reader) : null,
+        )
+        return { type: 'locations', locations }
+      }
+      const location = locate(request, reader)
+      if (location === 'absent') return location
+      const { receivers, queue } = location
+      if (receivers.length > 0) return { type: 'online', nodes: [...new Set(receivers.map(({ node }) => node))], queue }
       return queue ? 'queue' : 'drop'
     }
     case 'list':
@@ -59,12 +76,32 @@ export function query(request: Query, reader: Reader, context: QueryContext): An
   }
 }
 
-/** Where those are who get what comes. */
-function nodesOf(key: Uint8Array, { attached }: Tally, reader: Reader): string[] {
-  if (attached) return [readSession(reader, key)!.node]
-  const group = reader.get(withKind(key, KIND_GROUP))
+function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
+  const tally = readTally(reader, key)
+  if (tally === null || tally.incarnation !== incarnation) return 'absent'
+  const queue = tally.limits.queueQos0
+  if (tally.attached)
+    return { receivers: [{ inbox: '', node: readSession(reader, key)!.node, after: tally.tail }], queue }
+  const group = isGroupStart(key) ? reader.get(withKind(key, KIND_GROUP)) : undefined
   const online = group === undefined ? [] : decodeGroup(group).members.filter(({ connection }) => connection !== '')
-  return [...new Set(online.map(({ node }) => node))]
+  const receivers = online.map(({ inbox, node, assigned }) => {
+    return { inbox, node, after: assigned === 0 ? 0 : lastSequence(reader, assignedPrefix(key, incarnation, inbox)) }
+  })
+  return { receivers, queue }
+}
+
+function lastSequence(reader: Reader, prefix: Buffer): number {
+  const cursor = reader.cursor({ start: prefix, end: after(prefix) })
+  try {
+    return cursor.seekBefore() ? sequenceOf(cursor.key) : 0
+  } finally {
+    cursor.close()
+  }
+}
+
+function hasPendingWill(reader: Reader, key: Uint8Array): boolean {
+  const numbers = reader.get(withKind(key, KIND_NUMBERS))
+  return numbers !== undefined && decodeNumbers(numbers).firing.length > 0
 }
 
 /** Queues may be far larger than memory. */

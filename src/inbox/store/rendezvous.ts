@@ -16,14 +16,6 @@ export function rendezvous<Member extends { inbox: string }>(publisher: string, 
   return best
 }
 
-/** The same among nodes. */
-export function nodeOf(publisher: string, nodes: readonly string[]): string {
-  return rendezvous(
-    publisher,
-    nodes.map((inbox) => ({ inbox })),
-  ).inbox
-}
-
 /** FNV-1a over UTF-16 units, then the final mix of MurmurHash3, so that close names lie far apart. */
 function hash(text: string, seed: number): number {
   let h = seed

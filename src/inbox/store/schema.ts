@@ -244,6 +244,20 @@ export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
   return { tenant, group: inbox.slice(2, cut), filter: inbox.slice(cut + 1), ordered: inbox[1] === 'o' }
 }
 
+/** Name of a group member that has a clean session. No persistent session can have it, because of the mark. */
+export function transientMember(connection: string): InboxId {
+  return `${GROUP_MARK}${connection}` as InboxId
+}
+
+export function isTransientMember({ inbox }: { inbox: string }): boolean {
+  return inbox.startsWith(GROUP_MARK)
+}
+
+/** @param start of any inbox */
+export function isGroupStart(start: Uint8Array): boolean {
+  return start[start.indexOf(0) + 1] === 1
+}
+
 /** @param start of any inbox */
 export function isOrderedGroup(start: Uint8Array): boolean {
   const at = start.indexOf(0) + 1

@@ -139,7 +139,7 @@ function answer(
   ended: AttachedAnswer['ended'],
   previous: AttachedAnswer['previous'],
 ): AttachedAnswer {
-  return {
+  const attached: AttachedAnswer = {
     type: 'attached',
     incarnation: session.incarnation,
     attachment: session.attachment,
@@ -150,6 +150,8 @@ function answer(
     previous,
     tail: box.tally.get()!.tail,
   }
+  if (box.numbers.get()?.firing.length) attached.willPending = true
+  return attached
 }
 
 export function detach(draft: Draft, command: DetachCommand): Response {

@@ -37,7 +37,7 @@ export function sweep(draft: Draft): Response {
 function detachFenced(draft: Draft, key: Uint8Array, node: string, fenced: number): boolean {
   const box = draft.box(key)
   const group = box.isGroup ? box.group.get() : null
-  for (const member of group?.members ?? []) {
+  for (const member of [...(group?.members ?? [])]) {
     if (member.connection === '' || member.node !== node || member.nodeIncarnation > fenced) continue
     closeMember(draft, { type: 'member-close', key, member: member.inbox, connection: member.connection })
   }

@@ -25,6 +25,9 @@ const READY_MS = 4_000
 /** Whether a client without expiry and will has a session nevertheless: without an answer it has none. */
 const HEAD_MS = 1_500
 
+/** Longest time that the packets of a new connection wait for the will of the previous one. */
+const WILL_MS = 5_000
+
 /** Nobody is there any more to be told: the session stays with whoever came later. */
 const GONE: AttachRefusal = { reasonCode: REASON.UNSPECIFIED_ERROR, reason: 'The client left' }
 
@@ -144,7 +147,8 @@ async function attachSession(
 ): Promise<AttachOutcome | AttachRefusal> {
   const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = connection.session
-  const needed = isKept(agreement, connect) || (await hasSession(front, key))
+  const willPending = () => pauseForWill(connection, key)
+  const needed = isKept(agreement, connect) || (await hasSession(front, key, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
   if (connection.session.state === 'closed') return GONE
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [] }
@@ -172,6 +176,7 @@ async function attachSession(
   const waitedMs = front.clock.monotonic() - askedMs
   const attached: Attached = await front.inbox.attach({ ...request, left: leaving.signal, waitedMs })
   connection.onLeft = null
+  if (attached.willPending) willPending()
   if (attached.sessionPresent) persistentSessions.claim(-1)
   if (attached.ended !== null) {
     front.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
@@ -183,6 +188,16 @@ async function attachSession(
     sessionPresent: attached.sessionPresent,
     subscriptions: await keepAllowed(front, connection, attached),
   }
+}
+
+/**
+ * The range leader publishes the will of the previous connection, possibly on another node. The client gets its CONNACK, but is
+ * not read until then, so that its "online" message cannot overtake its "offline" will.
+ */
+function pauseForWill(connection: Connection, key: InboxKey): void {
+  if (connection.session.state === 'closed') return
+  connection.block()
+  void connection.front.inbox.whenWillPublished(key, WILL_MS).then(() => connection.unblock())
 }
 
 /** What was allowed when the client left may be denied by now. */
@@ -206,9 +221,9 @@ function isKept({ expirySeconds }: Agreement, { will }: Connect): boolean {
 }
 
 /** One that cannot be read now is taken away later: its client went on without it. */
-async function hasSession(front: FrontEnd, key: InboxKey): Promise<boolean> {
+async function hasSession(front: FrontEnd, key: InboxKey, willPending?: () => void): Promise<boolean> {
   try {
-    return (await front.inbox.head(key, HEAD_MS)) !== null
+    return (await front.inbox.head(key, HEAD_MS, willPending)) !== null
   } catch {
     front.leftovers.note(key)
     return false

@@ -67,6 +67,7 @@ export class Output {
   #shared: Buffer | null = null
   #full: Buffer[] | null = null
   #closed = false
+  #corks = 0
   /** Writes since the transport had sent everything. */
   #writesWaiting = 0
   /** The last slab was not taken at once. With TLS none ever is. */
@@ -132,7 +133,18 @@ export class Output {
 
   /** Writes what was gathered, unless it waits for more. Called by the flush queue. */
   flush(): void {
+    if (this.#corks > 0 && this.pendingBytes < LARGE_BYTES) return
     if (this.unsentBytes === 0 || !this.#waitsForMore()) this.flushAll()
+  }
+
+  /** Holds output back until the matching {@link uncork}, or until 64 KiB have accumulated. */
+  cork(): void {
+    this.#corks++
+  }
+
+  uncork(): void {
+    this.#corks--
+    this.flush()
   }
 
   /** Writes it in any case: the connection ends. */

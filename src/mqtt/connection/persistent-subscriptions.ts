@@ -15,6 +15,9 @@ import { withoutDenied } from './withdrawals.ts'
 /** Most entries that a feed may have under way: see `FeedEntry.packetId`. */
 const FEED_CREDIT_MAX = 32_766
 
+/** Longest time that a CONNACK or SUBACK waits for a group's queue to register the member. */
+const GROUP_OPEN_MS = 1_000
+
 type Lost = Parameters<FeedSink['lost']>[0]
 
 /**
@@ -214,7 +217,24 @@ export class PersistentSubscriptions implements Subscriptions {
     if (group === null || this.#connection.session.state !== 'open') return
     // It was unsubscribed while its route was made.
     if (!this.#filters.has(filter)) return
-    this.#groups.set(filter, this.#openGroupFeed(group, filter))
+    const feed = this.#openGroupFeed(group, filter)
+    this.#groups.set(filter, feed)
+    this.#corkUntilOpen(feed)
+  }
+
+  /** QoS 0 messages find a member only once the queue has registered it, so the CONNACK or SUBACK must not leave earlier. */
+  #corkUntilOpen(feed: Feed): void {
+    if (feed.whenOpen === undefined) return
+    const { output, front } = this.#connection
+    let isCorked = true
+    const uncork = () => {
+      cancel()
+      if (isCorked) output.uncork()
+      isCorked = false
+    }
+    const cancel = front.clock.after(GROUP_OPEN_MS, uncork)
+    output.cork()
+    feed.whenOpen(uncork)
   }
 
   #openGroupFeed(group: GroupKey, filter: string): Feed {

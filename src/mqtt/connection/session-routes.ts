@@ -3,7 +3,7 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
-import type { Dist, SubscriptionOptions } from '../../dist/index.ts'
+import type { Dist, GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import {
   type GroupKey,
   groupInbox,
@@ -17,6 +17,8 @@ import { queueLimitsOf } from './queue-limits.ts'
 
 export interface SessionRoutesParts {
   dist: Dist
+  /** Left out: clean sessions do not consume from the queues of shared groups. */
+  groupQueues?: GroupQueues
   inbox: Inbox
   settings: Pick<SettingsSource, 'of'>
   clock: Pick<Clock, 'after'>
@@ -35,6 +37,7 @@ const LIMITED_MAX = 10_000
  * written to the list, marked pending; its route is applied; the mark is cleared.
  */
 export class SessionRoutes {
+  readonly groupQueues: GroupQueues | null
   readonly #dist: Dist
   readonly #inbox: Inbox
   readonly #settings: Pick<SettingsSource, 'of'>
@@ -44,7 +47,8 @@ export class SessionRoutes {
   /** Groups whose queues were told their limits by this node, by the settings that these are of. */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 
-  constructor({ dist, inbox, settings, clock, log }: SessionRoutesParts) {
+  constructor({ dist, groupQueues, inbox, settings, clock, log }: SessionRoutesParts) {
+    this.groupQueues = groupQueues ?? null
     this.#dist = dist
     this.#inbox = inbox
     this.#settings = settings
@@ -144,6 +148,15 @@ export class SessionRoutes {
       })
     }
     await this.leave({ tenant, ...shared }, key, incarnation)
+  }
+
+  /** Removes the route of a group queue that has ended. If this fails, the next message for the queue removes it. */
+  removeGroupQueue(group: GroupKey, incarnation: number): void {
+    const { tenant, filter } = group
+    const receiver = groupReceiver(group, groupInbox(group), incarnation)
+    this.#dist.changeWith({ op: 'remove', tenant, filter, receiver, incarnation }, (error) => {
+      if (error !== null) this.#log.warn({ err: error, tenant, filter }, 'Could not remove the route of a group queue')
+    })
   }
 
   /** Takes a session out of a group, and with the last one the group's route back. */

@@ -6,6 +6,7 @@ import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 import { FilterMap } from './filter-map.ts'
+import { QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
 import { Silence } from './silence.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
@@ -16,6 +17,8 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #filters = new FilterMap<true>()
   /** From its first ordered group on. */
   #silence: Silence | null = null
+  /** By shared filter. Allocated with the first one. */
+  #memberships: Map<string, QueueMembership> | null = null
 
   constructor(connection: Connection) {
     this.#connection = connection
@@ -93,11 +96,22 @@ export class TransientSubscriptions implements Subscriptions {
     const { front, tenant } = this.#connection
     const group = groupOf(tenant, filter)
     if (group?.ordered) this.#silence ??= new Silence(this.#connection, () => this.#orderedGroups())
+    if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
       if (group !== null) front.table.join(group, this.#connection, options, done)
       else front.table.subscribe(tenant, filter, this.#connection, options, done)
     })
+  }
+
+  #joinQueue(filter: string, group: GroupKey, options: SubscriptionOptions): void {
+    const { front, session } = this.#connection
+    const queues = front.routes.groupQueues
+    if (queues === null || session.state !== 'open') return
+    this.#memberships ??= new Map()
+    const known = this.#memberships.get(filter)
+    if (known !== undefined) known.options = options
+    else this.#memberships.set(filter, new QueueMembership(this.#connection, queues, group, options))
   }
 
   #orderedGroups(): GroupKey[] {
@@ -108,6 +122,8 @@ export class TransientSubscriptions implements Subscriptions {
   #remove(filter: string): void {
     const { front, tenant, traffic } = this.#connection
     traffic.subscriptions--
+    this.#memberships?.get(filter)?.close()
+    this.#memberships?.delete(filter)
     const group = groupOf(tenant, filter)
     if (group !== null) front.table.leave(group, this.#connection)
     else front.table.unsubscribe(tenant, filter, this.#connection)

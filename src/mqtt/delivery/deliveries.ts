@@ -12,6 +12,7 @@ import { mayRepeat, type Unfinished } from '../session/share.ts'
 import { Arrivals } from './arrivals.ts'
 import { GROUP_ASKS_LIMITS, GroupAsks, type GroupAsksLimits } from './group-asks.ts'
 import { giveUp, type Lost, NODE_LIMITS, NodeBroker, type NodeLimits } from './node-broker.ts'
+import { Receipts } from './receipts.ts'
 import { Receiver } from './receiver.ts'
 
 const DELIVER: MessageChannel<Uint8Array> = {
@@ -63,6 +64,7 @@ export interface DeliveriesOptions {
  * dead or has left.
  */
 export class Deliveries implements OtherNodes, MetricSource {
+  readonly receipts: Receipts
   readonly #options: DeliveriesOptions
   readonly #limits: NodeLimits
   readonly #brokers = new Map<string, NodeBroker>()
@@ -85,6 +87,7 @@ export class Deliveries implements OtherNodes, MetricSource {
     this.#receiver = new Receiver({ node: peers.node, table, lifeOf, nowMs: () => clock.now(), dropped, passOn })
     this.#asks = this.#createAsks()
     this.#arrivals = this.#createArrivals()
+    this.receipts = this.#createReceipts()
     peers.handleMessages(DELIVER, { received: (from, batch) => this.#receiving().received(from, asBuffer(batch)) })
     peers.observeDiscards(DELIVER, {
       discarded: (_to, batch) => this.#discarded(asBuffer(batch)),
@@ -101,6 +104,7 @@ export class Deliveries implements OtherNodes, MetricSource {
   left(node: string): void {
     this.#broker(node).gone()
     this.#asks.forget(node)
+    this.receipts.forget(node)
     this.#receiver.forget(node)
   }
 
@@ -210,6 +214,20 @@ export class Deliveries implements OtherNodes, MetricSource {
     })
   }
 
+  #createReceipts(): Receipts {
+    const { peers, run } = this.#options
+    return new Receipts(run, {
+      isFlowing: (node) => {
+        const broker = this.#broker(node)
+        const link = peers.linkState(node as HostId, 'deliveries')
+        return broker.state === 'joined' && !broker.busy && link !== 'waiting' && link !== 'refused'
+      },
+      request: (node, batch, deadlineMs, answered) =>
+        void peers.request(node as HostId, GROUP, batch, { deadlineMs }, answered),
+      pending: () => this.#plan(),
+    })
+  }
+
   #broker(node: string): NodeBroker {
     let broker = this.#brokers.get(node)
     if (broker === undefined) {
@@ -280,6 +298,7 @@ export class Deliveries implements OtherNodes, MetricSource {
     this.#pending = []
     for (const broker of pending) broker.flush()
     this.#arrivals.flush()
+    this.receipts.flush()
     if (!this.#asksPending) return
     this.#asksPending = false
     this.#asks.flush()

@@ -30,6 +30,8 @@ export class Fanout {
   readonly targets: LocalTarget[] = []
   /** The ways to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
+  /** The node of each of them. */
+  readonly remoteNodes: string[] = []
   /** What of the tenant's quota the targets use. */
   readonly rate: Rate
   /** Approximate memory, without {@link inserts}. */
@@ -40,7 +42,7 @@ export class Fanout {
   readonly localOnly: boolean
   /** The same, or transient subscribers of other nodes: nobody who stores it, chooses or answers. */
   readonly transientOnly: boolean
-  /** True where other nodes may get it from here: their transient subscribers, or members of groups. */
+  /** True where other nodes may get it from here: their transient subscribers, sessions, or members of groups. */
   readonly far: boolean
   /** True where nobody at all is. */
   readonly empty: boolean
@@ -59,12 +61,14 @@ export class Fanout {
       if (matched.node === node) this.#addLocal(entry, matched.filters, table)
       else {
         remote = true
-        if (others) this.remotes.push(others.route(matched.node, entry.tenant, entry.topic, matched.filters))
+        if (others === null) continue
+        this.remotes.push(others.route(matched.node, entry.tenant, entry.topic, matched.filters))
+        this.remoteNodes.push(matched.node)
       }
     }
     this.transientOnly = entry.inboxes.length === 0 && entry.groups.length === 0 && entry.plugins.length === 0
     this.localOnly = !remote && this.transientOnly
-    this.far = remote || entry.groups.length > 0
+    this.far = remote || entry.groups.length > 0 || entry.inboxes.length > 0
     this.empty = this.localOnly && this.targets.length === 0
     this.wide = this.targets.length + entry.inboxes.length + entry.groups.length >= WIDE
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)

@@ -7,7 +7,7 @@ import type { SettingsSource } from '../../plugin/index.ts'
 import { deliverTo } from './deliver.ts'
 import { pickLocalMember } from './group-choice.ts'
 import { awakeIn, type LocalGroup, type LocalTable } from './local-table.ts'
-import type { NodeRoute, OtherNodes } from './other-nodes.ts'
+import type { DeliveryReceipts, NodeRoute, OtherNodes } from './other-nodes.ts'
 import { Publication } from './publication.ts'
 import type { LocalTarget } from './subscriber.ts'
 
@@ -17,6 +17,9 @@ export interface GroupDeliveryParts {
   settings: Pick<SettingsSource, 'of'>
   others: OtherNodes | null
   random: Random
+  receipts?: DeliveryReceipts | undefined
+  /** True if clean members consume from the queue of a group that has one. */
+  queuesServeAll?: () => boolean
 }
 
 /** `inbox`: the group's own inbox is to take it. `nobody`: there is no member any more. */
@@ -29,6 +32,9 @@ const late = new Publication()
 
 /**
  * Which member of a shared group gets a message, on this node and on others.
+ *
+ * If the group has a queue, the queue takes every message and assigns it to a connected member, persistent or clean. The rules
+ * below apply to groups without a queue, and to all groups until every node supports clean members of queues.
  *
  * Unordered: a member here that has room (where the tenant wants all nodes alike: when it is this node's turn); else one
  * on another node. With QoS 0 the node is chosen by what is known; with QoS 1 and 2 node after node is asked, unless the
@@ -54,7 +60,7 @@ export class GroupDelivery {
     expect: Expect,
   ): GroupOutcome {
     const rest = hasInbox(group) ? 'inbox' : 'nobody'
-    if (again) return rest
+    if (again || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
     const { table, others, node } = this.#parts
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     if (group.ordered) return this.#deliverOrdered(tenant, publication, group, local, expect)
@@ -104,7 +110,9 @@ export class GroupDelivery {
       return giveLocal(local, publication, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
     }
     const route = this.#route(member.node, tenant, publication.topic, group)
-    if (route.send(publication) === 'full') route.wait(publication.message(), expect())
+    const sent = route.send(publication)
+    if (sent === 'full') route.wait(publication.message(), expect())
+    else if (sent === 'accepted' && publication.qos > 0) this.#parts.receipts?.wait(member.node, expect())
     return 'taken'
   }
 

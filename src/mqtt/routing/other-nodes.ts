@@ -45,3 +45,11 @@ export interface OtherNodes {
   /** Asks node after node until a member has the message. False where too much is under way: it was not taken. */
   ask(message: GroupMessage): boolean
 }
+
+export interface DeliveryReceipts {
+  /**
+   * Calls back when the node has handed everything sent to it so far to its subscribers. Calls back earlier if the node is
+   * unreachable or lagging.
+   */
+  wait(node: string, done: (error: null) => void): void
+}

@@ -13,7 +13,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedPlugin, Route, TopicEntry } from '../../dist/index.ts'
-import { type Dedup, type Inbox, type InsertResult, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
 import {
   type EventBus,
   failureWord,
@@ -31,7 +31,7 @@ import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
 import { GroupDelivery } from './group-delivery.ts'
 import type { LocalTable } from './local-table.ts'
-import type { OtherNodes } from './other-nodes.ts'
+import type { DeliveryReceipts, OtherNodes } from './other-nodes.ts'
 import { Publication } from './publication.ts'
 import { Retainer } from './retainer.ts'
 import { TopicCache, type TopicSlot } from './topic-cache.ts'
@@ -56,6 +56,8 @@ export interface RouterParts {
   node: string
   /** The other nodes; left out where this one is alone. */
   others?: OtherNodes
+  /** Left out: an acknowledgement does not wait until other nodes have received the message. */
+  receipts?: DeliveryReceipts
   /** Chooses among a group's members on several nodes. */
   random?: Random
   log: Logger
@@ -80,7 +82,16 @@ export class Router {
     this.#parts = parts
     const { table, node, settings, others = null, random = systemRandom } = parts
     this.#topics = new TopicCache(parts.reservedTopics)
-    this.#groups = new GroupDelivery({ table, node, settings, others, random })
+    const queuesServeAll = () => parts.inbox.acceptsTransientMembers
+    this.#groups = new GroupDelivery({
+      table,
+      node,
+      settings,
+      others,
+      random,
+      receipts: parts.receipts,
+      queuesServeAll,
+    })
     this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
   }
 
@@ -229,12 +240,14 @@ export class Router {
     return excess
   }
 
-  /** The answer to the publisher waits for room in the links' buffers, never for a node. */
+  /** The answer to the publisher waits for room in the links' buffers, and for the receipts of nodes that keep up. */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: Waiter): void {
     const { remotes } = fanout
     for (let i = 0; i < remotes.length; i++) {
       const route = remotes[i]!
-      if (route.send(publication) === 'full') route.wait(publication.message(), waiter.expect())
+      const sent = route.send(publication)
+      if (sent === 'full') route.wait(publication.message(), waiter.expect())
+      else if (sent === 'accepted' && waiter.waits) this.#parts.receipts?.wait(fanout.remoteNodes[i]!, waiter.expect())
     }
   }
 
@@ -308,10 +321,25 @@ export class Router {
     // QoS 0 that goes past the log waits for no range, which may be out of reach.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
-    this.#parts.inbox.insert(tenant, { message, targets, dedup, received }, (error, results) => {
-      if (results !== null) this.#checkResults(tenant, message, targets, results, { inboxes, groups })
+    const { receipts } = this.#parts
+    // With `early` the publisher may have its answer before a QoS 0 target is located.
+    const confirms = receipts !== undefined && waiter.waits && !waiter.early
+    const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
+    this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
       for (let i = 0; i < (results?.length ?? 0); i++) {
-        if (results![i] === 'absent' && !dedup?.repeated) this.#toOthers(tenant, message, targets[i]!, groups, waiter)
+        const target = targets[i]!
+        const result = results![i]
+        if (result === 'absent') {
+          this.#removeStale(tenant, target, { inboxes, groups })
+          if (!dedup?.repeated) this.#toOthers(tenant, message, target, groups, waiter)
+        } else if (
+          result === 'dropped' &&
+          (target.qos > 0 || !this.#toOthers(tenant, message, target, groups, waiter))
+        ) {
+          // An entry of the queue gave way, or this one found no room.
+          const reason = target.qos === 0 ? 'offline' : 'queue-full'
+          this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
+        }
       }
       const publisherWaits = settle(error)
       if (error !== null) this.#notQueued(tenant, message, targets.length, publisherWaits, error)
@@ -319,21 +347,22 @@ export class Router {
     })
   }
 
-  /** The last session has left its group: other members are still there. */
+  /** Gives a message that a group's queue did not take directly to a clean member. Returns false if there is none. */
   #toOthers(
     tenant: TenantId,
     message: Message,
     { inbox }: InsertTarget,
     groups: readonly MatchedGroup[],
     waiter: Waiter,
-  ): void {
+  ): boolean {
     const left = groups.find(({ members }) =>
       members.some((member) => member.kind === 'inbox' && member.inbox === inbox),
     )
-    if (left === undefined) return
+    if (left === undefined) return false
     const members = left.members.filter(({ kind }) => kind === 'node')
+    if (members.length === 0) return false
     late.fromMessage(message)
-    if (members.length > 0) this.#groups.deliver(tenant, late, { ...left, members }, false, () => waiter.expect())
+    return this.#groups.deliver(tenant, late, { ...left, members }, false, () => waiter.expect()) === 'taken'
   }
 
   /** Where the publisher waits it is told, and sends the message again; else it is lost for these sessions. */
@@ -343,23 +372,6 @@ export class Router {
     const detail = { reason: failureWord(error), topic, qos, count, message: error.message }
     events.report('deliver.failed', tenant, publisher, 0, detail)
     if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos, count)
-  }
-
-  #checkResults(
-    tenant: TenantId,
-    message: Message,
-    targets: readonly InsertTarget[],
-    results: readonly InsertResult[],
-    entry: Pick<TopicEntry, 'inboxes' | 'groups'>,
-  ): void {
-    for (let i = 0; i < results.length; i++) {
-      const { inbox, qos } = targets[i]!
-      if (results[i] === 'dropped') {
-        // An entry of the queue gave way, or this one found no room.
-        const reason = qos === 0 ? 'offline' : 'queue-full'
-        this.#parts.events.drop(reason, tenant, ownerNameOf(inbox), message.topic, qos)
-      } else if (results[i] === 'absent') this.#removeStale(tenant, targets[i]!, entry)
-    }
   }
 
   /** The session is gone or newer: its route goes by incarnation, so that a newer one stays. */

@@ -37,7 +37,7 @@ export class Waiter {
 
   /** What it gives is called when that part is done; false where nobody waits for it, or not any more. */
   expect(): (error: Error | null) => boolean {
-    if (!this.waits) return ignore
+    if (!this.waits || this.#open === 0) return ignore
     this.#open++
     let open = true
     return (error) => {

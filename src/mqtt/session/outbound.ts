@@ -107,7 +107,7 @@ export class Outbound {
   readonly #ids: PacketIds
   readonly #aliases: OutboundAliases | null
   /** Entries of inboxes by packet id. */
-  readonly #entries: Map<number, Outstanding>
+  #entries: Map<number, Outstanding>
   /** What waits for the client's receive maximum or for room in the output, in order. */
   readonly #queue = new Fifo<Queued>()
   #queueBytes = 0
@@ -136,7 +136,7 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // Only inboxes push entries, and only to persistent sessions.
+    // A clean session gets entries only from the queue of a shared group, so its map is allocated lazily.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
@@ -202,6 +202,7 @@ export class Outbound {
 
   /** Entries pushed by an inbox; those without room wait here, which their feed's credit bounds. */
   deliverEntries(feed: Feed, entries: readonly FeedEntry[]): void {
+    if (this.#entries === NO_ENTRIES) this.#entries = new Map()
     for (const entry of entries) {
       if (entry.qos > 0 && (this.#held.length > 0 || this.#mustWait(entry))) this.#hold(feed, entry)
       else this.#sendEntry(feed, entry)
@@ -341,6 +342,7 @@ export class Outbound {
   #finish(id: number, entry: Outstanding): void {
     this.#entries.delete(id)
     this.inFlight--
+    this.acknowledged++
     if (entry.taken) this.#ids.free(id)
     // An id that a group has stored may be owed again after a crash: free only when its feed says so.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)

@@ -309,7 +309,6 @@ test('QoS 0 follows a session that has moved, and what finds it nowhere is count
   await apart.store.insert('a', [owner], 0)
   await apart.settle()
   client.feed.close()
-  // For a moment the publisher's node still thinks that it is there.
   const [back] = await Promise.all([apart.store.owner('c'), apart.giveUp(owner)])
   const home = apart.store.open(back)
   await apart.settle()
@@ -317,7 +316,6 @@ test('QoS 0 follows a session that has moved, and what finds it nowhere is count
   const away = await apart.session('d')
   await apart.store.insert('x', [away.owner], 0)
   await apart.settle()
-  await apart.giveUp(away.owner)
   const told: string[] = []
   apart.front.start({
     publishWill: () => Promise.resolve(),
@@ -327,7 +325,12 @@ test('QoS 0 follows a session that has moved, and what finds it nowhere is count
     sessionEnded: () => {},
     dropped: (key: InboxKey, reason: string, count: number) => told.push(`${key.inbox} ${reason} ${count}`),
   })
+  // The session is detached while the message is on the link.
+  const deliver = apart.links.hold()
   expect(await apart.store.insert('y', [away.owner], 0)).toEqual(['ok'])
+  await apart.giveUp(away.owner)
+  deliver()
+  expect(await apart.store.insert('z', [away.owner], 0)).toEqual(['dropped'])
   await apart.settle()
   expect(home.seen).toEqual(['b'])
   expect(client.seen).toEqual(['a'])

@@ -1,0 +1,42 @@
+import type { TenantId } from '../../base/ids.ts'
+import type { GroupQueues, Route, SharedGroup } from '../contract.ts'
+
+type Listener = (incarnation: number | null) => void
+
+/** Index of the routes that lead to the queue of a shared group. The route table keeps it up to date. */
+export class GroupQueueIndex implements GroupQueues {
+  readonly #incarnations = new Map<string, number>()
+  readonly #listeners = new Map<string, Set<Listener>>()
+
+  watch({ tenant, group, filter, ordered }: SharedGroup, listener: Listener): () => void {
+    const name = nameOf(tenant, group, filter, ordered)
+    const listeners = this.#listeners.get(name) ?? new Set()
+    this.#listeners.set(name, listeners.add(listener))
+    const incarnation = this.#incarnations.get(name)
+    if (incarnation !== undefined) listener(incarnation)
+    return () => {
+      if (listeners.delete(listener) && listeners.size === 0) this.#listeners.delete(name)
+    }
+  }
+
+  /** Ignores routes of other kinds. */
+  update({ tenant, filter, receiver, incarnation }: Route, exists: boolean): void {
+    if (receiver.kind !== 'group' || receiver.member.kind !== 'inbox') return
+    this.#set(nameOf(tenant, receiver.group, filter, receiver.ordered), exists ? incarnation : null)
+  }
+
+  clear(): void {
+    for (const name of [...this.#incarnations.keys()]) this.#set(name, null)
+  }
+
+  #set(name: string, incarnation: number | null): void {
+    if ((this.#incarnations.get(name) ?? null) === incarnation) return
+    if (incarnation === null) this.#incarnations.delete(name)
+    else this.#incarnations.set(name, incarnation)
+    for (const listener of [...(this.#listeners.get(name) ?? [])]) listener(incarnation)
+  }
+}
+
+function nameOf(tenant: TenantId, group: string, filter: string, ordered: boolean): string {
+  return `${tenant}\0${ordered ? 'o' : 's'}${group}/${filter}`
+}

@@ -1,0 +1,42 @@
+import { Fifo } from '../base/fifo.ts'
+import type { FeedEntry } from './contract.ts'
+
+/** Approximate memory of a held message, without its payload. */
+const ENTRY_BYTES = 300
+
+/** QoS 0 messages of one feed that wait for earlier queue entries to be pushed. They are released in arrival order. */
+export class HeldQos0 {
+  readonly #held = new Fifo<{ entry: FeedEntry; after: number }>()
+  readonly #bytesMax: number
+  #bytes = 0
+
+  /** @param bytesMax above it the oldest messages are released early, so they are reordered instead of lost */
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax
+  }
+
+  get length(): number {
+    return this.#held.length
+  }
+
+  /** @param after sequence of the last queue entry that must be pushed first */
+  add(entry: FeedEntry, after: number): void {
+    this.#held.push({ entry, after })
+    this.#bytes += bytesOf(entry)
+  }
+
+  /** Appends to `batch` the messages that may follow the queue entry `pushedUpTo`. */
+  release(pushedUpTo: number, batch: FeedEntry[]): void {
+    for (let first = this.#held.peek(); first !== undefined; first = this.#held.peek()) {
+      const isOverLimit = this.#bytes > this.#bytesMax && this.#held.length > 1
+      if (first.after > pushedUpTo && !isOverLimit) return
+      this.#held.shift()
+      this.#bytes -= bytesOf(first.entry)
+      batch.push(first.entry)
+    }
+  }
+}
+
+function bytesOf({ message }: FeedEntry): number {
+  return ENTRY_BYTES + message!.payload.length
+}

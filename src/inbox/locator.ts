@@ -1,0 +1,88 @@
+import type { InboxRanges } from './feed-host.ts'
+import type { Answer, InboxRef, Location } from './store/command.ts'
+
+/** An inbox to look up. */
+export interface Lookup extends InboxRef {
+  /** Called just before a read starts. Its result reflects every write that was acknowledged until now. */
+  reading(): void
+  /** Called once, with null if the range did not respond in time. */
+  located(location: Location | null): void
+}
+
+/** Maximum inboxes in one query: about 2 ms of reads on the range leader. */
+const BATCH_MAX = 256
+/** A QoS 0 message does not wait longer than this for a range that is electing a leader or has no quorum. */
+const DEADLINE_MS = 1_000
+
+/**
+ * Finds the nodes that sessions and group members are connected to. Each result comes from a linearizable read that started
+ * after the request, and nothing is cached. The lookups of one event loop turn share one query per range.
+ */
+export class Locator {
+  readonly #ranges: InboxRanges
+  readonly #defer: (callback: () => void) => void
+  readonly #answered: () => void
+  #requested: Lookup[] = []
+
+  /** @param answered called after the lookups of one query have been completed */
+  constructor(ranges: InboxRanges, defer: (callback: () => void) => void, answered: () => void) {
+    this.#ranges = ranges
+    this.#defer = defer
+    this.#answered = answered
+  }
+
+  locate(lookup: Lookup): void {
+    if (this.#requested.push(lookup) === 1) this.#defer(() => this.#flush())
+  }
+
+  #flush(): void {
+    const byRange = new Map<string, Lookup[]>()
+    for (const lookup of this.#requested.splice(0)) {
+      const range = this.#rangeOf(lookup.key)
+      const batch = byRange.get(range)
+      if (batch === undefined) byRange.set(range, [lookup])
+      else batch.push(lookup)
+    }
+    for (const lookups of byRange.values()) {
+      for (let i = 0; i < lookups.length; i += BATCH_MAX) this.#query(lookups.slice(i, i + BATCH_MAX))
+    }
+  }
+
+  /** Only a hint for batching: the query finds the range itself. */
+  #rangeOf(key: Uint8Array): string {
+    return this.#ranges.leader(key) === '' ? '' : this.#ranges.locate(key).id
+  }
+
+  #query(lookups: readonly Lookup[]): void {
+    for (const lookup of lookups) lookup.reading()
+    const [first, ...others] = lookups.map(({ key, incarnation }) => ({ key, incarnation }))
+    const { key, incarnation } = first!
+    this.#ranges.query(key, { type: 'qos0', key, incarnation, others }, { deadlineMs: DEADLINE_MS }).then(
+      (answer) => {
+        const locations = locationsIn(answer)
+        for (const [i, lookup] of lookups.entries()) {
+          const location = locations[i] ?? null
+          // The inbox is in another range since a split, or the leader runs a release that answers only for the first one.
+          if (location === null) this.#query([lookup])
+          else lookup.located(location)
+        }
+        this.#answered()
+      },
+      () => {
+        for (const lookup of lookups) lookup.located(null)
+        this.#answered()
+      },
+    )
+  }
+}
+
+function locationsIn(answer: Answer): (Location | null)[] {
+  if (answer === 'absent') return [answer]
+  if (answer !== null && typeof answer === 'object' && 'type' in answer) {
+    if (answer.type === 'locations') return answer.locations
+    if (answer.type === 'online') {
+      return [{ queue: answer.queue, receivers: answer.nodes.map((node) => ({ inbox: node, node, after: 0 })) }]
+    }
+  }
+  return [{ queue: answer === 'queue', receivers: [] }]
+}

@@ -1,0 +1,330 @@
+/**
+ * Delivers QoS 0 messages to persistent sessions and to the members of group queues, without a Raft log entry.
+ *
+ * A message waits for a lookup that starts after the message arrived. The lookup returns the session's node and the last
+ * entry of its queue, and the session's feed holds the message until it has pushed that entry. So a message finds a session
+ * that has just connected, and it cannot overtake a message that was acknowledged earlier. An inbox has one lookup in flight
+ * at a time, which serves all messages that arrived before it.
+ *
+ * Hot path: if this node holds the only replica of its ranges, a message goes straight to the open feed (bench: `persistent`).
+ */
+import { Fifo } from '../base/fifo.ts'
+import type { HostId, InboxId, TenantId } from '../base/ids.ts'
+import type { Message } from '../base/message.ts'
+import type { Done, MutateOptions } from '../kv/client/client.ts'
+import type { InboxKey, Insert, InsertResult, InsertTarget } from './contract.ts'
+import { QOS0_ORDER } from './features.ts'
+import type { QueueFeed } from './feed.ts'
+import type { FeedHost, InboxRanges } from './feed-host.ts'
+import type { GroupFeed } from './group-feed.ts'
+import { type InsertLog, toCommand } from './insert.ts'
+import { Locator, type Lookup } from './locator.ts'
+import type { InboxObserver } from './observer.ts'
+import type { PassLetter } from './remote/letters.ts'
+import type { Passing } from './remote/passing.ts'
+import type { InsertCommand, Location, Receiver, Response } from './store/command.ts'
+import { rendezvous } from './store/rendezvous.ts'
+import { GROUP_MARK, isOrderedGroup, nameOf, parseStart } from './store/schema.ts'
+
+export interface Qos0RouterOptions {
+  ranges: InboxRanges
+  observer: InboxObserver
+  host: FeedHost
+  defer: (callback: () => void) => void
+  /** Null if there are no other nodes. */
+  passing: Passing | null
+  feedOf: (tenant: TenantId, inbox: InboxId) => QueueFeed | undefined
+  isOpen: (gate: string) => boolean
+  /** Counts a message from another node that could not be delivered. */
+  dropped: (key: InboxKey) => void
+}
+
+/** Maximum times that a message is forwarded between nodes. */
+const HOPS_MAX = 2
+/** Maximum memory of one tenant's messages that wait for a lookup. Further messages are dropped. */
+const WAITING_BYTES_MAX = 64 * 1024 * 1024
+/** Approximate memory of a waiting message for each inbox, without the payload. */
+const MESSAGE_BYTES = 250
+
+type ResultCallback = (error: Error | null, result: InsertResult | null) => void
+
+/** The messages that were accepted between two calls of {@link Qos0Router.whenSent}. */
+interface Generation {
+  waiting: number
+  callbacks: (() => void)[]
+}
+
+interface WaitingMessage {
+  type: 'message'
+  tenant: TenantId
+  command: InsertCommand
+  hops: number
+  bytes: number
+  generation: Generation
+  sentTo: Insert['sentTo']
+  done: ResultCallback
+}
+
+/** A QoS 1 or 2 insert that waits behind QoS 0 messages for the same inbox, so that it does not overtake them. */
+interface WaitingInsert {
+  type: 'insert'
+  publisher: string
+  /** Null once it has been proposed, or has failed. */
+  start: ((error: Error | null) => void) | null
+}
+
+interface WaitingInbox extends Lookup {
+  name: string
+  items: Fifo<WaitingMessage | WaitingInsert>
+  /** Number of items that arrived before the current read started. */
+  covered: number
+  /** Number of waiting messages that came from other nodes. Later ones from there must wait behind them. */
+  forwarded: number
+}
+
+export class Qos0Router implements InsertLog {
+  readonly #options: Qos0RouterOptions
+  readonly #locator: Locator
+  readonly #inboxes = new Map<string, WaitingInbox>()
+  readonly #bytes = new Map<TenantId, number>()
+  /** By tenant and client id of the publisher. */
+  readonly #inserts = new Map<string, Set<WaitingInsert>>()
+  readonly #generations = new Fifo<Generation>()
+  #generation: Generation = { waiting: 0, callbacks: [] }
+  /** Round robin over the members of unordered groups. */
+  #turn = 0
+
+  constructor(options: Qos0RouterOptions) {
+    this.#options = options
+    this.#locator = new Locator(options.ranges, options.defer, () => this.#flush())
+  }
+
+  /** Returns the result, or null if `done` will be called with it. */
+  pass(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
+    const { observer, host, feedOf } = this.#options
+    if (observer.isOnlyReplica && host.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
+      const feed = feedOf(tenant, target.inbox)
+      if (feed?.isOpen && !this.#inboxes.has(feed.name) && passToFeed(feed, insert.message, target, 0)) return 'ok'
+    }
+    // The payload is shared by all targets.
+    const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
+    const command = toCommand(tenant, insert, target)
+    return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
+  }
+
+  /** Proposes a QoS 1 or 2 insert, after the QoS 0 messages that wait for the same inbox. */
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
+    const { ranges } = this.#options
+    const inbox = this.#inboxes.size === 0 ? undefined : this.#inboxes.get(nameOf(key))
+    if (inbox === undefined) return ranges.mutateWith(key, command, done, options, tag)
+    const insert: WaitingInsert = {
+      type: 'insert',
+      publisher: publisherKey(parseStart(key).tenant, command.message),
+      start: (error) => {
+        if (error === null) ranges.mutateWith(key, command, done, options, tag)
+        else done(error, null, tag)
+      },
+    }
+    inbox.items.push(insert)
+    this.#inserts.set(insert.publisher, (this.#inserts.get(insert.publisher) ?? new Set()).add(insert))
+  }
+
+  /** The publisher will send the failed message again. Its waiting inserts fail too, or they would be stored before it. */
+  failed(tenant: TenantId, message: Message, error: Error): void {
+    const publisher = publisherKey(tenant, message)
+    const inserts = this.#inserts.get(publisher) ?? []
+    this.#inserts.delete(publisher)
+    for (const insert of inserts) this.#start(insert, error)
+  }
+
+  /** Handles a message that another node forwarded because the session, or a member of the group, is connected here. */
+  received({ name, incarnation, hops, message, retain, subscriptionIds, position }: PassLetter): void {
+    const key = parseStart(Buffer.from(name, 'latin1'))
+    const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
+    const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
+    if (!this.#inboxes.get(name)?.forwarded && this.#passHere(name, command, position)) return
+    // If the session has moved since the lookup, it reconnected after the message was accepted, and later messages may have
+    // reached it already. Only a node of an earlier release, which caches locations, needs its messages to follow the session.
+    const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
+    const done: ResultCallback = (error, result) => {
+      if (error !== null || result !== 'ok') this.#options.dropped(key)
+    }
+    const bytes = MESSAGE_BYTES + message.payload.length
+    const waiting = { tenant: key.tenant, command, hops: follows ? hops + 1 : HOPS_MAX, bytes, sentTo: undefined, done }
+    if (!this.#enqueue(waiting)) this.#options.dropped(key)
+  }
+
+  /** Calls back when every message accepted so far has been handed to a feed, a queue or a link, or has been dropped. */
+  whenSent(done: () => void): void {
+    this.#generation.callbacks.push(done)
+    this.#generations.push(this.#generation)
+    this.#generation = { waiting: 0, callbacks: [] }
+    this.#flush()
+  }
+
+  /** Returns false if the tenant has too much waiting. */
+  #enqueue({ tenant, command, hops, bytes, sentTo, done }: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
+    const total = (this.#bytes.get(tenant) ?? 0) + bytes
+    if (total > WAITING_BYTES_MAX) return false
+    this.#bytes.set(tenant, total)
+    const generation = this.#generation
+    generation.waiting++
+    const name = nameOf(command.key)
+    const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
+    if (hops > 0) inbox.forwarded++
+    inbox.items.push({ type: 'message', tenant, command, hops, bytes, generation, sentTo, done })
+    return true
+  }
+
+  #addInbox(name: string, { key, incarnation }: InsertCommand): WaitingInbox {
+    const inbox: WaitingInbox = {
+      name,
+      key,
+      incarnation,
+      items: new Fifo(),
+      covered: 0,
+      forwarded: 0,
+      reading: () => {
+        inbox.covered = inbox.items.length
+      },
+      located: (location) => this.#located(inbox, location),
+    }
+    this.#inboxes.set(name, inbox)
+    this.#locator.locate(inbox)
+    return inbox
+  }
+
+  #located(inbox: WaitingInbox, location: Location | null): void {
+    // The next lookup starts when the messages that went into the queue are committed, so that its result includes them.
+    let storing = 1
+    const stored = () => {
+      if (--storing === 0) this.#continue(inbox)
+    }
+    for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
+      if (item.type === 'message' && item.command.incarnation !== inbox.incarnation) break
+      inbox.items.shift()
+      if (item.type === 'insert') {
+        this.#start(item, null)
+        continue
+      }
+      const message = item
+      const result = this.#deliver(inbox.name, message, location)
+      if (result !== 'store') {
+        this.#finish(inbox, message, null, result)
+        continue
+      }
+      storing++
+      this.#options.ranges.mutateWith(inbox.key, message.command, (error, response) => {
+        this.#finish(inbox, message, error, response as InsertResult | null)
+        stored()
+        this.#flush()
+      })
+    }
+    stored()
+  }
+
+  #continue(inbox: WaitingInbox): void {
+    for (let item = inbox.items.peek(); item !== undefined; item = inbox.items.peek()) {
+      if (item.type === 'message') {
+        inbox.incarnation = item.command.incarnation
+        return this.#locator.locate(inbox)
+      }
+      inbox.items.shift()
+      this.#start(item, null)
+    }
+    this.#inboxes.delete(inbox.name)
+  }
+
+  #start(insert: WaitingInsert, error: Error | null): void {
+    const { start, publisher } = insert
+    insert.start = null
+    const inserts = this.#inserts.get(publisher)
+    if (inserts?.delete(insert) && inserts.size === 0) this.#inserts.delete(publisher)
+    start?.(error)
+  }
+
+  #finish(inbox: WaitingInbox, message: WaitingMessage, error: Error | null, result: InsertResult | null): void {
+    const { tenant, hops, bytes, generation, done } = message
+    if (hops > 0) inbox.forwarded--
+    const left = this.#bytes.get(tenant)! - bytes
+    if (left === 0) this.#bytes.delete(tenant)
+    else this.#bytes.set(tenant, left)
+    generation.waiting--
+    done(error, result)
+  }
+
+  #flush(): void {
+    this.#options.passing?.flush()
+    while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
+  }
+
+  #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
+    const { command, hops, sentTo } = message
+    const { passing, host, isOpen } = this.#options
+    if (location === 'absent') return location
+    // Clients of this node keep receiving while the range is unavailable.
+    if (location === null) return this.#passHere(name, command) ? 'ok' : 'dropped'
+    const otherwise = location.queue ? 'store' : 'dropped'
+    const receiver = this.#choose(name, message, location.receivers)
+    const position = receiver && { inbox: receiver.inbox, after: receiver.after }
+    if (receiver === undefined || receiver.node === host.node) {
+      return this.#passHere(name, command, position) ? 'ok' : otherwise
+    }
+    if (passing === null || hops >= HOPS_MAX) return otherwise
+    const { incarnation, retain, subscriptionIds } = command
+    const letter: PassLetter = {
+      type: 'pass',
+      name,
+      incarnation,
+      hops,
+      message: command.message,
+      retain,
+      subscriptionIds,
+    }
+    if (position !== undefined && isOpen(QOS0_ORDER)) letter.position = position
+    passing.send(receiver.node as HostId, letter)
+    sentTo?.(receiver.node)
+    return 'ok'
+  }
+
+  /** An ordered group chooses as its queue does, so that one publisher's messages reach one member at every QoS. */
+  #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
+    if (receivers.length <= 1) return receivers[0]
+    const { passing, host, observer } = this.#options
+    // A member that has just disconnected from this node is still listed.
+    const isHere = observer.groups.get(name)?.some(({ passes }) => passes) ?? false
+    const usable = receivers.filter(({ node }) => (node === host.node ? isHere : passing?.reaches(node as HostId)))
+    let candidates = usable.length > 0 ? usable : receivers
+    if (isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
+    const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === host.node) : []
+    if (local.length > 0) candidates = local
+    return candidates[this.#turn++ % candidates.length]
+  }
+
+  /** Returns false if no feed on this node takes the message. */
+  #passHere(name: string, command: InsertCommand, position?: PassLetter['position']): boolean {
+    const { feeds, groups } = this.#options.observer
+    const feed = feeds.get(name)
+    if (feed !== undefined) return passToFeed(feed, command.message, command, position?.after ?? 0)
+    const members = groups.get(name)?.filter(({ passes }) => passes) ?? []
+    if (members.length === 0) return false
+    const named = members.find(({ inbox }) => inbox === position?.inbox)
+    const member = named ?? this.#anyMember(command, members)
+    member.pass(command.message, command, named === undefined ? 0 : position!.after)
+    return true
+  }
+
+  #anyMember({ key, message }: InsertCommand, members: readonly GroupFeed[]): GroupFeed {
+    return isOrderedGroup(key) ? rendezvous(message.publisher, members) : members[this.#turn++ % members.length]!
+  }
+}
+
+function passToFeed(feed: QueueFeed, message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): boolean {
+  if (!feed.passes || feed.owner.incarnation !== target.incarnation) return false
+  feed.pass(message, target, after)
+  return true
+}
+
+function publisherKey(tenant: TenantId, { publisher }: Message): string {
+  return `${tenant}\0${publisher}`
+}
