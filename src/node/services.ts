@@ -108,6 +108,8 @@ export interface RangeHome extends MetricSource {
   ): RangeClient<Command, Response, Query, Answer>
   /** Whose ranges this node leads. Absent: all that are here. */
   led?(service: ServiceName): readonly RangeDescriptor[]
+  /** Whether a feature gate is open. Absent: all are, because there are no other nodes. */
+  isOpen?(gate: string): boolean
   /** Of the replicas of `dist` here. Absent: no other node can have any. */
   matchLeases?: MatchLeases
   health(): HealthReason[]
@@ -149,6 +151,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
     ...{ clock, defer, random, log, node, incarnations, leases: options.leases },
     others: options.others && { peers: options.others.peers, led: options.others.led },
+    isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
   })
   const retain = createRetain({
     ...{ clock, others: options.others },
@@ -156,7 +159,14 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
   })
   const traffic = new TenantTraffic()
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
-  const routes = new SessionRoutes({ dist, inbox, settings: plugins.settings, clock, log })
+  const routes = new SessionRoutes({
+    dist,
+    groupQueues: dist.groupQueues,
+    inbox,
+    settings: plugins.settings,
+    clock,
+    log,
+  })
   const passOn: Router['passOn'] = (...unfinished) => router.passOn(...unfinished)
   const parts = { ...options, dist, table, inbox, passOn }
   const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
@@ -209,7 +219,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
 }
 
 interface JoinedFrontEnds extends MetricSource {
-  routing: Pick<RouterParts, 'others'>
+  routing: Pick<RouterParts, 'others' | 'receipts'>
   parts: Partial<Pick<MqttParts, 'clients'>>
   stop(): void
 }
@@ -240,7 +250,7 @@ function joinFrontEnds(
     lease: inbox.lease,
   })
   const clients = hasClients
-    ? new Clients({ peers, run, clock, whenThere: (done) => deliveries.whenThere(done) })
+    ? new Clients({ peers, run, clock, whenThere: (done) => inbox.whenSent(() => deliveries.whenThere(done)) })
     : null
   if (plugins.quotas !== undefined)
     joinQuotas({ quotas: plugins.quotas, peers, stored: inbox.stored, led, others: () => known })
@@ -254,7 +264,7 @@ function joinFrontEnds(
     plugins.quotas?.setOthers([...alive])
   })
   return {
-    routing: { others: deliveries },
+    routing: { others: deliveries, receipts: deliveries.receipts },
     parts: clients === null ? {} : { clients },
     collect: (sink) => {
       deliveries.collect(sink)

@@ -5,7 +5,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Overlay } from '../../cluster/overlay/index.ts'
 import type { HostRecord, HostState, UnderlayHost, UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { LeasePorts } from '../../inbox/index.ts'
+import { INBOX_FEATURES, type LeasePorts } from '../../inbox/index.ts'
 import type { Rules } from '../../kv/balance/index.ts'
 import type { RangeClient } from '../../kv/client/client.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
@@ -61,7 +61,7 @@ export interface RangeNodeOptions {
 }
 
 /** What this program can do that older ones could not: gates open by it. */
-const FEATURES: readonly string[] = [SHORT_LOGS]
+const FEATURES: readonly string[] = [SHORT_LOGS, ...INBOX_FEATURES]
 /** Services of users, whose first ranges the founder creates. */
 const SERVICES = STATEFUL_ROLES
 
@@ -168,6 +168,10 @@ export class RangeNode implements MetricSource {
         else if (notice.type === 'suspect' || notice.type === 'dead') this.store.suspect(notice.host.id)
       }),
     )
+  }
+
+  isOpen(gate: string): boolean {
+    return this.meta.state.isOpen(gate)
   }
 
   /** After all services are open. */

@@ -1,0 +1,89 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { connect as dial, type IClientOptions, type MqttClient } from 'mqtt'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { eventually, Fleet, type NodeProcess } from './fleet.ts'
+
+interface Client {
+  mqtt: MqttClient
+  got: string[]
+}
+
+const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 600 } }
+const START_MS_MAX = 90_000
+
+const fleet = new Fleet()
+const clients: MqttClient[] = []
+let a: NodeProcess
+let b: NodeProcess
+let c: NodeProcess
+
+beforeAll(async () => {
+  ;[a, b, c] = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
+  await fleet.replicated(3)
+}, START_MS_MAX)
+
+afterAll(async () => {
+  for (const client of clients) client.end(true)
+  await fleet.end()
+})
+
+async function connect(node: NodeProcess, clientId: string, options: IClientOptions = {}): Promise<Client> {
+  const mqtt = dial(`mqtt://${node.listener('tcp')}`, { clientId, protocolVersion: 5, reconnectPeriod: 0, ...options })
+  const got: string[] = []
+  clients.push(mqtt)
+  mqtt.on('message', (_topic, payload) => got.push(String(payload)))
+  await new Promise((resolve, reject) => mqtt.once('connect', resolve).on('error', reject))
+  // With Nagle's algorithm a QoS 0 message would wait for the TCP acknowledgement of the packet before it.
+  ;(mqtt.stream as unknown as { setNoDelay(on: boolean): void }).setNoDelay(true)
+  return { mqtt, got }
+}
+
+function numbers(count: number): string[] {
+  return Array.from({ length: count }, (_, n) => String(n))
+}
+
+test('a persistent session that reconnects on another node receives every message after its SUBACK', async () => {
+  const before = await connect(a, 'returning', PERSISTENT)
+  await before.mqtt.subscribeAsync('return', { qos: 0 })
+  await before.mqtt.endAsync()
+  const publisher = await connect(a, 'return-publisher')
+  await publisher.mqtt.publishAsync('return', 'offline', { qos: 1 })
+  const { mqtt, got } = await connect(b, 'returning', PERSISTENT)
+  await mqtt.subscribeAsync('return', { qos: 0 })
+  for (const [i, payload] of numbers(20).entries()) {
+    await publisher.mqtt.publishAsync('return', payload, { qos: i % 2 === 0 ? 1 : 0 })
+    await delay(10)
+  }
+  await eventually(async () => got.includes('19'), 'the last message')
+  expect(got).toEqual(numbers(20))
+})
+
+test('QoS 0 never overtakes an acknowledged message, for persistent and clean subscribers on every node', async () => {
+  const subscribers: Client[] = []
+  for (const node of [a, b, c]) {
+    subscribers.push(await connect(node, `kept-${node.name}`, PERSISTENT), await connect(node, `clean-${node.name}`))
+  }
+  for (const { mqtt } of subscribers) await mqtt.subscribeAsync('order', { qos: 1 })
+  const publishers = [await connect(a, 'order-a'), await connect(b, 'order-b')]
+  for (let round = 0; round < 60; round++) {
+    await publishers[round % 2]!.mqtt.publishAsync('order', `first ${round}`, { qos: 1 })
+    await publishers[(round >> 1) % 2]!.mqtt.publishAsync('order', `second ${round}`, { qos: 0 })
+  }
+  await eventually(async () => subscribers.every(({ got }) => got.length === 120), 'all messages')
+  for (const { got } of subscribers) {
+    expect(numbers(60).filter((round) => got.indexOf(`second ${round}`) < got.indexOf(`first ${round}`))).toEqual([])
+  }
+})
+
+test('the connected members of a shared group receive all messages while its persistent member is offline', async () => {
+  const members = [await connect(a, 'worker-a'), await connect(b, 'worker-b')]
+  const offline = await connect(a, 'worker-kept', PERSISTENT)
+  for (const { mqtt } of [...members, offline]) await mqtt.subscribeAsync('$share/workers/jobs', { qos: 1 })
+  await offline.mqtt.endAsync()
+  const publisher = await connect(c, 'job-publisher')
+  for (const payload of numbers(60)) await publisher.mqtt.publishAsync('jobs', payload, { qos: 1 })
+  const received = () => members.flatMap(({ got }) => got)
+  await eventually(async () => received().length >= 60, 'all jobs')
+  expect(received().sort()).toEqual(numbers(60).sort())
+  expect(Math.min(...members.map(({ got }) => got.length))).toBeGreaterThan(0)
+})

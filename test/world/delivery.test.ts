@@ -1,0 +1,145 @@
+import { describe, expect, test } from 'vitest'
+import { Caller, connected, KEPT } from './caller.ts'
+import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
+import type { Machine } from './node.ts'
+import { spreadCluster, THIRDS, until } from './spread.ts'
+import type { BrokerWorld } from './world.ts'
+
+type Three = [Machine, Machine, Machine]
+
+/** Runs of each scenario. */
+const ROUNDS = Number(process.env.ROUNDS ?? 12)
+
+/** Clients are much closer to their nodes than the nodes are to each other, which is when messages can overtake. */
+async function cluster(seed: number, spare = 0): Promise<BrokerWorld> {
+  const it = await spreadCluster(seed, spare)
+  it.world.network.options.delayMsMax = it.world.network.options.delayMsMin
+  return it
+}
+
+test.each(SCENARIOS)('scenario %s holds for random nodes, QoS levels and sessions', async (name) => {
+  const it = await cluster(1, 1)
+  // The fourth node has no replica of some ranges, so its sessions are fed by other nodes.
+  it.start(it.machines[3]!)
+  await it.untilReady()
+  await it.world.run(3_000)
+  for (let round = 0; round < ROUNDS; round++) {
+    const scenario = new Scenario(it, `${THIRDS[round % 3]}${round}`)
+    await expect(it.world.resolve(scenario[name]())).resolves.toBeUndefined()
+    scenario.end()
+  }
+})
+
+test('a QoS 1 message does not overtake the QoS 0 message that its publisher sent just before', async () => {
+  const it = await cluster(2)
+  const [a, b] = it.machines as Three
+  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...KEPT })
+  const publisher = await connected(it, b, { id: 'pub' })
+  const sent = numbers(60)
+  for (let i = 0; i < sent.length; i += 2) {
+    publisher.send({ cmd: 'publish', topic: 't', payload: sent[i]!, qos: 0, retain: false, dup: false })
+    await it.world.resolve(publisher.publish('t', sent[i + 1]!))
+  }
+  await until(it, () => subscriber.got.length === sent.length)
+  expect(subscriber.got).toEqual(sent)
+})
+
+test('a stalled node with clean subscribers delays one PUBACK, not all', async () => {
+  const it = await cluster(3)
+  const [a, b] = it.machines as Three
+  const subscriber = await connected(it, b, { id: 'sub', filters: ['a'] })
+  const publisher = await connected(it, a, { id: 'pub' })
+  b.process.pause()
+  const first = await it.world.resolve(publisher.publish('a', '0'))
+  const second = await it.world.resolve(publisher.publish('a', '1'))
+  expect([first.code, second.code]).toEqual([0, 0])
+  expect(first.tookMs).toBeLessThan(700)
+  expect(second.tookMs).toBeLessThan(20)
+  b.process.resume()
+  await until(it, () => subscriber.got.length === 2)
+})
+
+describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (filter) => {
+  const SENT = numbers(24)
+  const sorted = (members: Caller[]) => members.flatMap(({ got }) => got).sort((a, b) => Number(a) - Number(b))
+
+  /** From several publishers, so that an ordered group uses all its members. */
+  async function publishAll(it: BrokerWorld, machine: Machine): Promise<void> {
+    for (const payload of SENT) {
+      const publisher = await connected(it, machine, { id: `pub${payload}` })
+      expect(await it.world.resolve(publisher.publish('jobs', payload))).toMatchObject({ code: 0 })
+    }
+  }
+
+  function groupMembers({ up }: BrokerWorld): string[][] {
+    const groupsOn = ({ node }: Machine) => node!.services.parts.router.match('acme' as never, 'jobs').groups
+    return up.map((machine) => groupsOn(machine).flatMap(({ members }) => members.map(({ kind }) => kind)))
+  }
+
+  test('share the messages with a persistent member, and take over its unacknowledged ones when it disconnects', async () => {
+    const it = await cluster(4)
+    const [a, b, c] = it.machines as Three
+    const clean = await connected(it, a, { id: 'clean', filters: [filter] })
+    const persistent = await connected(it, b, { id: 'kept', filters: [filter], ...KEPT })
+    persistent.send = () => {}
+    await publishAll(it, c)
+    await until(it, () => sorted([clean, persistent]).length === SENT.length)
+    expect(Math.min(clean.got.length, persistent.got.length)).toBeGreaterThan(0)
+    persistent.line.cut()
+    await until(it, () => clean.got.length >= SENT.length, 2_000)
+    expect(sorted([clean])).toEqual(SENT)
+  })
+
+  test('receive everything after the node of the persistent member has died', async () => {
+    const it = await cluster(5)
+    const [a, b, c] = it.machines as Three
+    const clean = await connected(it, a, { id: 'clean', filters: [filter] })
+    await connected(it, b, { id: 'kept', filters: [filter], ...KEPT })
+    it.kill(b)
+    await it.world.run(4_000)
+    await publishAll(it, c)
+    await until(it, () => clean.got.length >= SENT.length, 15_000)
+    expect(sorted([clean])).toEqual(SENT)
+  })
+
+  test('receive what was assigned to a clean member whose node has died', async () => {
+    const it = await cluster(6)
+    const [a, b, c] = it.machines as Three
+    const persistent = await connected(it, a, { id: 'kept', filters: [filter], ...KEPT })
+    persistent.line.cut()
+    const survivor = await connected(it, a, { id: 'survivor', filters: [filter] })
+    const doomed = await connected(it, b, { id: 'doomed', filters: [filter] })
+    doomed.send = () => {}
+    await publishAll(it, c)
+    expect(doomed.got).not.toEqual([])
+    it.kill(b)
+    await until(it, () => survivor.got.length >= SENT.length, 20_000)
+    expect(sorted([survivor])).toEqual(SENT)
+  })
+
+  test('drain the queue after the last persistent session has expired, and then the queue ends', async () => {
+    const it = await cluster(7)
+    const [a, b, c] = it.machines as Three
+    const brief = { clean: false, properties: { sessionExpiryInterval: 3 } }
+    const persistent = await connected(it, b, { id: 'kept', filters: [filter], ...brief })
+    persistent.line.cut()
+    await publishAll(it, c)
+    // It takes one message, and acknowledges it only after the session has expired.
+    const clean = new Caller(it, a)
+    await it.world.resolve(clean.connect('clean', { properties: { receiveMaximum: 1 } }))
+    const subscribed = clean.subscribe(filter)
+    const unsent: Parameters<Caller['send']>[0][] = []
+    clean.send = (packet) => void unsent.push(packet)
+    await it.world.resolve(subscribed)
+    await it.world.run(4_000)
+    expect(clean.got).toEqual(['0'])
+    clean.send = Caller.prototype.send
+    for (const packet of unsent) clean.send(packet)
+    await until(it, () => groupMembers(it).every((kinds) => kinds.join() === 'node'), 5_000)
+    expect(clean.got).toEqual(SENT)
+    clean.got.length = 0
+    await publishAll(it, c)
+    await until(it, () => clean.got.length >= SENT.length, 2_000)
+    expect(clean.got).toEqual(SENT)
+  })
+})
