@@ -1,4 +1,5 @@
 import { destination, pino } from 'pino'
+import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
 
 /** A log whose level may change while it is written to. */
@@ -21,8 +22,8 @@ const WAITING_MAX = 1024 * 1024
 export function createLogger(options: LogOptions): LeveledLogger {
   const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
   lines.on('error', () => {})
-  const output =
-    options.format === 'json' ? lines : { write: (line: string) => lines.write(formatPretty(JSON.parse(line))) }
+  const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
+  const output = { write: (line: string) => lines.write(format(line)) }
   return pino({ level: options.level, base: null, formatters: { level: (level) => ({ level }) } }, output)
 }
 
@@ -39,10 +40,18 @@ export function formatPretty(record: Record<string, unknown>): string {
   const { message, stack, code } = (err ?? {}) as { message?: string; stack?: string; code?: string }
   const error =
     message === undefined ? '' : ` error=${formatField(message)}${code === undefined ? '' : ` code=${code}`}`
-  const trace = level === 'error' && stack !== undefined ? `\n${stack}` : ''
-  return `${stamp} ${String(level).toUpperCase().padEnd(5)} ${msg}${pairs.join('')}${error}${trace}\n`
+  const trace = level === 'error' && stack !== undefined ? `\n${formatStack(stack, message ?? '')}` : ''
+  const line = `${stamp} ${String(level).toUpperCase().padEnd(5)} ${msg}${pairs.join('')}${error}`
+  return `${escapeText(line)}${trace}\n`
+}
+
+/** A stack repeats the error's message, whose line feeds could forge log lines. */
+function formatStack(stack: string, message: string): string {
+  return escapeLines(stack.replace(message, escapeText))
 }
 
 function formatField(value: unknown): string {
-  return typeof value === 'string' && /^[\w.:/@+-]+$/.test(value) ? value : JSON.stringify(value)
+  return typeof value === 'string' && /^[\w.:/@+-]+$/.test(value)
+    ? value
+    : escapeJson(JSON.stringify(value) ?? 'undefined')
 }

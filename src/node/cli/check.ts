@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs'
+import { escapeJson, escapeLines } from '../../base/escape.ts'
 import { silentLogger } from '../../base/logging.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import type { StoreReport, VerifiedRange } from '../../kv/store/verify.ts'
@@ -43,7 +44,7 @@ export async function check(path: string, flags: { json?: boolean }): Promise<nu
   const folder = openUsedFolder(path)
   try {
     const found = await readAll(folder)
-    process.stdout.write(flags.json ? formatJson(folder, found) : formatText(folder, found))
+    process.stdout.write(flags.json ? escapeJson(formatJson(folder, found)) : escapeLines(formatText(folder, found)))
     return found.damaged === 0 ? EXIT.ok : EXIT.failed
   } finally {
     folder.lock.release()

@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import { escapeText } from '../../base/escape.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 export interface Failure {
@@ -34,7 +35,7 @@ export function printFailure(message: string): void {
   process.stderr.write(
     message
       .split('\n')
-      .map((line) => `flockmq: ${line}\n`)
+      .map((line) => `flockmq: ${escapeText(line)}\n`)
       .join(''),
   )
 }

@@ -2,7 +2,7 @@ import type { ShownMessage } from '../messages/words.ts'
 import { askNode } from './ask.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { show } from './show.ts'
-import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
+import { formatAge, formatBytes, formatJson, formatLine, formatPayload, formatTable } from './table.ts'
 import { type TenantFlags, tenantPath } from './tenant.ts'
 
 interface Page {
@@ -32,8 +32,8 @@ export async function listRetained(filter: string, flags: TenantFlags & { limit:
 export async function getRetained(topic: string, flags: TenantFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/retained/message?${new URLSearchParams({ topic })}`
   const message: ShownMessage = await askNode(flags, { to: 'show a retained message', path })
-  if (flags.json) process.stdout.write(`${JSON.stringify(message, null, 2)}\n`)
-  else process.stdout.write(Buffer.concat([payloadOf(message), Buffer.from('\n')]))
+  if (flags.json) process.stdout.write(formatJson(message, 2))
+  else process.stdout.write(Buffer.concat([formatPayload(payloadOf(message)), Buffer.from('\n')]))
   return EXIT.ok
 }
 

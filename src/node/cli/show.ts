@@ -1,5 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { escapeLines } from '../../base/escape.ts'
 import { EXIT } from './exit.ts'
+import { formatJson } from './table.ts'
 import type { NodeFlags } from './target.ts'
 
 export interface ShowFlags extends NodeFlags {
@@ -15,7 +17,7 @@ const CLEAR_SCREEN = '\x1b[H\x1b[2J'
 
 /** Prints what was found: for people, or as JSON. */
 export function show<Found>(flags: ShowFlags, found: Found, format: (found: Found) => string): number {
-  process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : format(found))
+  process.stdout.write(flags.json ? formatJson(found, 2) : escapeLines(format(found)))
   return EXIT.ok
 }
 
@@ -36,7 +38,7 @@ export async function watch<Found>(
   for (;;) {
     const found = await look()
     const clear = process.stdout.isTTY ? CLEAR_SCREEN : ''
-    process.stdout.write(flags.json ? `${JSON.stringify(found)}\n` : `${clear}${format(found)}`)
+    process.stdout.write(flags.json ? formatJson(found) : `${clear}${escapeLines(format(found))}`)
     await delay(everyMs)
   }
 }

@@ -1,3 +1,4 @@
+import { escapeText } from '../../base/escape.ts'
 import type { QoS } from '../../base/message.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
@@ -7,6 +8,7 @@ import { type ClientFlags, connectClient, unlessLost } from './client/connect.ts
 import { CommandError, EXIT } from './exit.ts'
 import { type ApiPlace, apiPlaceOf, readOverApi } from './over-api.ts'
 import { payloadOf } from './retained.ts'
+import { formatJson, formatPayload } from './table.ts'
 
 export interface SubFlags extends ClientFlags {
   topic: string[]
@@ -63,7 +65,7 @@ async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
   let printed = 0
   try {
     for await (const message of readOverApi(place, { filters, retained }, over.signal)) {
-      process.stdout.write(json ? `${JSON.stringify(message)}\n` : lineOf(message.topic, payloadOf(message), flags))
+      process.stdout.write(json ? formatJson(message) : lineOf(message.topic, payloadOf(message), flags))
       if (++printed >= count) break
     }
   } finally {
@@ -115,9 +117,9 @@ function format(message: Publish, flags: SubFlags): string | Buffer {
     ...(expirySeconds === undefined ? {} : { expirySeconds }),
     ...showProperties(properties),
   }
-  return `${JSON.stringify(shown)}\n`
+  return formatJson(shown)
 }
 
 function lineOf(topic: string, payload: Uint8Array, { verbose }: SubFlags): Buffer {
-  return Buffer.concat([Buffer.from(verbose ? `${topic} ` : ''), payload, Buffer.from('\n')])
+  return Buffer.concat([Buffer.from(verbose ? `${escapeText(topic)} ` : ''), formatPayload(payload), Buffer.from('\n')])
 }

@@ -1,6 +1,8 @@
+import { escapeJson, escapeLines, escapeText } from '../../base/escape.ts'
+
 /** Columns as wide as their longest cell; `right`: columns of figures. */
 export function formatTable(texts: readonly string[][], right: ReadonlySet<string> = new Set()): string {
-  const rows = texts.map((cells) => cells.map(printable))
+  const rows = texts.map((cells) => cells.map(escapeText))
   const widths = rows[0]!.map((_, column) => rows.reduce((most, cells) => Math.max(most, cells[column]!.length), 0))
   const figures = rows[0]!.map((title) => right.has(title))
   const lines = rows.map((cells) =>
@@ -42,10 +44,15 @@ export function formatAge(ms: number): string {
 
 /** A text on a line of its own. */
 export function formatLine(text: string): string {
-  return `${printable(text)}\n`
+  return `${escapeText(text)}\n`
 }
 
-/** Clients name themselves and their topics as they like: what a terminal would obey is shown, not sent to it. */
-function printable(text: string): string {
-  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (letter) => `\\u{${letter.codePointAt(0)!.toString(16)}}`)
+/** A value as JSON that is safe to print, with a line feed at its end. */
+export function formatJson(value: unknown, indent = 0): string {
+  return `${escapeJson(JSON.stringify(value, null, indent))}\n`
+}
+
+/** A payload is written unchanged to a pipe or a file, and escaped for a terminal. */
+export function formatPayload(payload: Uint8Array): Uint8Array {
+  return process.stdout.isTTY ? Buffer.from(escapeLines(Buffer.from(payload).toString())) : payload
 }

@@ -4,7 +4,7 @@ import { askNode } from './ask.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { formatSilent } from './session-tables.ts'
 import { show } from './show.ts'
-import { formatAge, formatLine, formatTable } from './table.ts'
+import { formatAge, formatJson, formatLine, formatTable } from './table.ts'
 import { type TenantFlags, tenantPath } from './tenant.ts'
 
 /** Between two looks at what a trace has heard. */
@@ -45,8 +45,7 @@ export async function readTrace(id: string, flags: TenantFlags, ask = askNode<Tr
   for (let after: string | null = ''; after !== null && !interrupted; ) {
     const path = `${pathOf(flags)}/${encodeURIComponent(id)}?${new URLSearchParams({ after, limit: PAGE })}`
     const page = await ask(flags, { to: 'read a trace', path })
-    for (const event of page.events)
-      process.stdout.write(flags.json ? `${JSON.stringify(event)}\n` : formatEvent(event))
+    for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
     if (page.lost > 0) process.stderr.write(`${page.lost} events were not kept: there were too many\n`)
     process.stderr.write(formatSilent(page.silent.filter(({ node }) => !missing.has(node))))
     for (const { node } of page.silent) missing.add(node)
