@@ -54,6 +54,7 @@ export function createServer(callers: Callers, tls: TlsFiles | null, log: Logger
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
     const caller = callers.identify({ address: request.ip, authorization, host, origin })
+    takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
     request.setDecorator<ApiCaller>('caller', caller)
   })
@@ -103,6 +104,21 @@ function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): v
       return reply.hijack()
     },
   })
+}
+
+/**
+ * Browsers and most HTTP libraries remove the path segments `.` and `..`, even percent-encoded, though they are valid names.
+ * So a path parameter may be `-`, with its value in the query: `/sessions/-?client=..`.
+ */
+function takeParamsFromQuery(request: FastifyRequest): void {
+  const params = request.params as Record<string, string>
+  const query = request.query as Record<string, unknown>
+  for (const name of Object.keys(params)) {
+    const value = query[name]
+    if (params[name] !== '-' || typeof value !== 'string' || value === '') continue
+    params[name] = value
+    delete query[name]
+  }
 }
 
 function askedOf(request: FastifyRequest): ApiRequest {

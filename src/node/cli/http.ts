@@ -17,7 +17,7 @@ export interface HttpRequest {
 /** Asks a node over HTTP. Over TLS its own certificate is known: it need not be for this address, or of an authority. */
 export function openHttp(url: string, { cert, body, ...options }: HttpRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const given = { ...options, agent: false }
+    const given = { ...options, path: rawPath(url), agent: false }
     const sent: ClientRequest = url.startsWith('https:')
       ? requestOverTls(url, { ...given, ...trustIn(cert) })
       : request(url, given)
@@ -25,6 +25,14 @@ export function openHttp(url: string, { cert, body, ...options }: HttpRequest): 
     sent.on('response', resolve)
     sent.end(body)
   })
+}
+
+/** URL parsing would remove the segments `.` and `..`, which are valid client ids, and so address another resource. */
+function rawPath(url: string): string {
+  const path = url.replace(/^https?:\/\/[^/]*/, '')
+  return path.replace(/^[^?]*/, (segments) =>
+    segments.replace(/(?<=\/)\.\.?(?=\/|$)/g, (dots) => '%2E'.repeat(dots.length)),
+  )
 }
 
 function trustIn(path: string | null): ConnectionOptions {
