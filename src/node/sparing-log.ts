@@ -2,32 +2,60 @@ import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
 
 const WINDOW_MS = 10_000
-/** Warnings of one text in that time. */
+/** Warnings of one kind in that time. */
 const LINES_MAX = 10
-const TEXTS_MAX = 1_000
+/** Above this many kinds, further ones are told apart by their text only. */
+const KINDS_MAX = 100
+
+interface Window {
+  sinceMs: number
+  /** Warnings in the window, written or not. */
+  count: number
+}
 
 /**
- * A log for what may go wrong for each of a hundred thousand clients at once: of warnings that differ in their fields only,
- * the first ten of ten seconds are written. The next one after that says in `leftOut` how many were not.
+ * Rate limits warnings that can occur for a hundred thousand clients at once. Warnings with the same text, tenant, listener
+ * and reason are one kind, and the first ten of a kind in ten seconds are written. The number of the others is logged as
+ * `leftOut`: when the window ends, or with the next warning of that kind if the clock has no timers.
  */
-export function sparingLog(log: Logger, clock: Pick<Clock, 'monotonic'>): Logger {
-  const texts = new Map<string, { sinceMs: number; count: number }>()
+export function sparingLog(log: Logger, clock: Pick<Clock, 'monotonic'> & Partial<Pick<Clock, 'after'>>): Logger {
+  const windows = new Map<string, Window>()
+  const keyOf = (kind: object, message: string, nowMs: number): string => {
+    const key = JSON.stringify([message, kind])
+    if (windows.has(key) || windows.size < KINDS_MAX) return key
+    for (const [other, { sinceMs }] of windows) if (nowMs - sinceMs >= WINDOW_MS) windows.delete(other)
+    return windows.size < KINDS_MAX ? key : message
+  }
+  const takeLeftOut = (window: Window | undefined): number => {
+    if (window === undefined || window.count <= LINES_MAX) return 0
+    const leftOut = window.count - LINES_MAX
+    window.count = LINES_MAX
+    return leftOut
+  }
   return {
     debug: (fields, message) => log.debug(fields, message),
     info: (fields, message) => log.info(fields, message),
     error: (fields, message) => log.error(fields, message),
     warn: (fields, message) => {
       const nowMs = clock.monotonic()
-      const known = texts.get(message)
-      if (known !== undefined && nowMs - known.sinceMs < WINDOW_MS) {
-        known.count++
-        if (known.count <= LINES_MAX) log.warn(fields, message)
-        return
+      const { tenant, listener, reason } = fields as Record<string, unknown>
+      const kind = Object.fromEntries(
+        Object.entries({ tenant, listener, reason }).filter(([, value]) => value !== undefined),
+      )
+      const key = keyOf(kind, message, nowMs)
+      const window = windows.get(key)
+      if (window === undefined || nowMs - window.sinceMs >= WINDOW_MS) {
+        windows.set(key, { sinceMs: nowMs, count: 1 })
+        const leftOut = takeLeftOut(window)
+        return log.warn(leftOut > 0 ? { ...fields, leftOut } : fields, message)
       }
-      if (texts.size >= TEXTS_MAX) texts.clear()
-      texts.set(message, { sinceMs: nowMs, count: 1 })
-      const leftOut = (known?.count ?? 0) - LINES_MAX
-      log.warn(leftOut > 0 ? { ...fields, leftOut } : fields, message)
+      if (++window.count <= LINES_MAX) return log.warn(fields, message)
+      if (window.count > LINES_MAX + 1) return
+      clock.after?.(window.sinceMs + WINDOW_MS - nowMs, () => {
+        const leftOut = takeLeftOut(window)
+        if (leftOut === 0) return
+        log.warn({ ...(key !== message && kind), warning: message, leftOut }, 'Similar log lines were suppressed')
+      })
     },
   }
 }
