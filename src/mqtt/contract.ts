@@ -43,6 +43,8 @@ export interface MqttOptions {
   outputBytesPerConnectionMax: number
   /** Resident bytes of the process, with its TLS processes, above which no new connection is taken. */
   processBytesMax: number
+  /** Bytes in V8's old generation above which no new connection is taken. Absent: no limit. */
+  heapBytesMax?: number
   /** Bytes held for all clients together above which those that hold most are closed. */
   heldBytesMax: number
   flapping: FlappingOptions

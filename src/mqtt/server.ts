@@ -28,6 +28,7 @@ import {
   openListeners,
   type Transport,
 } from './listener/index.ts'
+import { MemoryGuard } from './memory-guard.ts'
 import { renewedSettings } from './session/negotiate.ts'
 
 /** How often deadlines (keep-alive, CONNECT) are looked at. */
@@ -64,8 +65,9 @@ export class MqttServer implements MetricSource {
   #heldBytes = 0
   /** Of counting what is held. */
   #round = 0
-  /** No new connection is taken. */
-  #overloaded = false
+  readonly #memory: MemoryGuard
+  /** Why no new connection is taken; null if they are. */
+  #overload: string | null = null
   #shed = 0
   #nextConnection = 0
   /** Tenants whose settings have changed since the last tick. */
@@ -76,6 +78,7 @@ export class MqttServer implements MetricSource {
     this.#parts = parts
     this.#options = options
     this.#admission = new Admission(options.connectionsMax)
+    this.#memory = new MemoryGuard(options.heapBytesMax ?? Number.POSITIVE_INFINITY, parts.clock)
     const { tlsProcesses, listeners } = options
     const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: parts.clock, logger: parts.log }) : null
@@ -168,8 +171,13 @@ export class MqttServer implements MetricSource {
     this.#parts.traffic.endTick()
     this.#heldBytes = heldBytes
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
-    this.#overloaded = heldBytes > this.#options.heldBytesMax || isOver(ownBytesMax)
-    if (heldBytes > this.#options.heldBytesMax) this.#shedLoad(heldBytes)
+    const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
+    this.#overload = this.#memory.check(ownBytesMax)
+    // Queued messages are also objects on the heap, which can be much smaller than the memory that `heldBytesMax` assumes.
+    const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
+    if (heldBytes <= budget) return
+    this.#overload ??= 'its buffers for clients are above heldBytesMax'
+    this.#shedLoad(heldBytes, budget)
   }
 
   /** Clients that connected under the same settings mostly share what holds for them now. */
@@ -187,12 +195,12 @@ export class MqttServer implements MetricSource {
   }
 
   /** Closes those that hold most, until four fifths of the budget are left. */
-  #shedLoad(heldBytes: number): void {
+  #shedLoad(heldBytes: number, budget: number): void {
     const heavy = [...this.#connections].filter(
       ({ heldBytes: held, session }) => held >= SHED_BYTES_MIN && session.state !== 'closed',
     )
     heavy.sort((a, b) => b.heldBytes - a.heldBytes)
-    let excess = heldBytes - this.#options.heldBytesMax * 0.8
+    let excess = heldBytes - budget * 0.8
     for (const connection of heavy) {
       if (excess <= 0) return
       excess -= connection.heldBytes
@@ -212,8 +220,8 @@ export class MqttServer implements MetricSource {
       return { reasonCode: REASON.BANNED, reason: 'The client lost its connection too often' }
     }
     if (registry.get(tenant, clientId) !== undefined) return null
-    if (this.#overloaded) {
-      return { reasonCode: REASON.SERVER_BUSY, reason: 'The server is overloaded' }
+    if (this.#overload !== null) {
+      return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
     }
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     if (!connections.fits()) return inUse('The tenant has all the connections it may have')
@@ -256,16 +264,6 @@ export class MqttServer implements MetricSource {
       stopping: () => this.#stopping,
       flapping,
     }
-  }
-}
-
-/** Asking the system costs more than a tick otherwise does, and takes a file: where none is left, there is no room either. */
-function isOver(processBytesMax: number): boolean {
-  if (processBytesMax === Number.POSITIVE_INFINITY) return false
-  try {
-    return process.memoryUsage.rss() > processBytesMax
-  } catch {
-    return true
   }
 }
 

@@ -3,6 +3,7 @@ import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
 import type { Config } from './config/index.ts'
+import { heapBytesMax } from './memory-limits.ts'
 import { connectionsWithin, openFilesMax } from './open-files.ts'
 
 /** As it is built: this module is in a file of this folder there too. */
@@ -23,6 +24,7 @@ export function mqttOptions(config: Config): MqttOptions {
     tlsProcesses: { program: tlsProgram, processesMax: limits.tlsProcessesMax },
     outputBytesPerConnectionMax: limits.outputBytesPerConnectionMax,
     processBytesMax: limits.processBytesMax,
+    heapBytesMax: heapBytesMax(),
     heldBytesMax: limits.heldBytesMax,
     turnMsMax: limits.turnMsMax,
     inFlight3Max: limits.inFlight3Max,

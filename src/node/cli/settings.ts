@@ -1,4 +1,4 @@
-import { availableParallelism, hostname, totalmem } from 'node:os'
+import { availableParallelism, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
 import {
   API_URL_VARIABLE,
@@ -9,6 +9,7 @@ import {
   loadConfig,
 } from '../config/index.ts'
 import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
+import { memoryBytes } from '../memory-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 /** The options by which every command learns the configuration. */
@@ -78,10 +79,4 @@ function settingsOf({ set = [], data, seed = [], acceptLoss }: ConfigFlags): str
   if (acceptLoss === true) short.push('store.acceptLoss=true')
   if (seed.length > 0) short.push(`cluster.seeds=${seed.join(',')}`)
   return [...set, ...short]
-}
-
-/** What this process may use: in a container its limit, which Node gives as 0 or as a huge number where there is none. */
-function memoryBytes(): number {
-  const limit = process.constrainedMemory()
-  return limit > 0 ? Math.min(limit, totalmem()) : totalmem()
 }

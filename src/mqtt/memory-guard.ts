@@ -1,0 +1,59 @@
+import { getHeapSpaceStatistics } from 'node:v8'
+import { measureMemory } from 'node:vm'
+import type { Clock } from '../base/clock.ts'
+
+/** Minimum time between two garbage collections that the guard requests. */
+const COLLECT_INTERVAL_MS = 10_000
+
+/**
+ * Decides whether the process has memory for another connection. There are two independent limits. The kernel kills the
+ * process when its resident memory exceeds that of the machine or container. V8 aborts it when the old generation of the
+ * JavaScript heap is full, which by default happens at about 4 GiB however large the machine is.
+ */
+export class MemoryGuard {
+  readonly #heapBytesMax: number
+  readonly #clock: Pick<Clock, 'monotonic'>
+  #collectAtMs = 0
+  /** As of the last {@link check}. */
+  heapFull = false
+
+  constructor(heapBytesMax: number, clock: Pick<Clock, 'monotonic'>) {
+    this.#heapBytesMax = heapBytesMax
+    this.#clock = clock
+  }
+
+  /** Returns which limit is exceeded, or null. An infinite limit is not measured, which keeps simulations deterministic. */
+  check(residentBytesMax: number): string | null {
+    this.heapFull = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
+    if (this.heapFull) {
+      this.#collectGarbage()
+      return 'its JavaScript heap is almost full (--max-old-space-size)'
+    }
+    if (!Number.isFinite(residentBytesMax)) return null
+    try {
+      return process.memoryUsage.rss() > residentBytesMax ? 'its memory is above processBytesMax' : null
+    } catch {
+      // Reading the resident size opens a file.
+      return 'it has no file descriptor left'
+    }
+  }
+
+  /**
+   * A node that refuses connections allocates too little for V8 to collect what departed clients left behind, so it would
+   * never recover. An eager measurement is the only way to start an incremental collection; `gc()` would stall the process.
+   */
+  #collectGarbage(): void {
+    const nowMs = this.#clock.monotonic()
+    if (nowMs < this.#collectAtMs) return
+    this.#collectAtMs = nowMs + COLLECT_INTERVAL_MS
+    measureMemory({ execution: 'eager' }).catch(() => {})
+  }
+}
+
+function oldGenerationBytes(): number {
+  let bytes = 0
+  for (const space of getHeapSpaceStatistics()) {
+    if (!space.space_name.startsWith('new_')) bytes += space.space_used_size
+  }
+  return bytes
+}

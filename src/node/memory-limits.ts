@@ -1,0 +1,64 @@
+import { readFileSync } from 'node:fs'
+import { totalmem } from 'node:os'
+import { posix } from 'node:path'
+import { getHeapStatistics } from 'node:v8'
+
+const MIB = 1024 * 1024
+/** Share of V8's old generation above which connections are refused. The rest is for connected clients and for garbage. */
+const HEAP_SHARE_MAX = 0.75
+/** V8's largest default for a semi-space in the supported Node versions. */
+const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
+
+/** The heap use above which this process refuses new connections. */
+export function heapBytesMax(): number {
+  const flags = `${process.env.NODE_OPTIONS ?? ''} ${process.execArgv.join(' ')}`
+  return HEAP_SHARE_MAX * oldGenerationBytesMax(getHeapStatistics().heap_size_limit, flags)
+}
+
+/**
+ * V8 only reports the limit of the whole heap, which includes three semi-spaces for the young generation.
+ * @param flags of Node; a later one overrides an earlier one
+ */
+export function oldGenerationBytesMax(heapLimit: number, flags: string): number {
+  const flagBytes = (name: string) => {
+    const matches = [...flags.replaceAll('_', '-').matchAll(new RegExp(`--${name}[= ](\\d+)`, 'g'))]
+    return Number(matches.at(-1)?.[1] ?? 0) * MIB
+  }
+  const semiSpaceBytes = flagBytes('max-semi-space-size') || Math.min(SEMI_SPACE_DEFAULT_MAX, heapLimit / 16)
+  return Math.min(heapLimit, flagBytes('max-old-space-size') || heapLimit - 3 * semiSpaceBytes)
+}
+
+/** The memory that this process may use: that of the machine, or less if a control group limits it. */
+export function memoryBytes(): number {
+  // Node reports 0 or a huge number if there is no limit.
+  return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY, cgroupBytesMax(readOrEmpty))
+}
+
+/**
+ * The lowest memory limit of this process's control group and its ancestors, for cgroup v1 and v2. Node looks at the
+ * innermost group only, and so misses the limit of a Kubernetes pod or a systemd slice.
+ */
+export function cgroupBytesMax(read: (path: string) => string): number {
+  let lowest = Number.POSITIVE_INFINITY
+  for (const line of read('/proc/self/cgroup').split('\n')) {
+    const [, controllers, group] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? []
+    if (group === undefined) continue
+    const isV1 = controllers!.split(',').includes('memory')
+    if (!isV1 && controllers !== '') continue
+    const [root, file] = isV1 ? ['/sys/fs/cgroup/memory', 'memory.limit_in_bytes'] : ['/sys/fs/cgroup', 'memory.max']
+    for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
+      const bytes = Number(read(posix.join(root, path, file)))
+      if (bytes > 0) lowest = Math.min(lowest, bytes)
+      if (path === '/') break
+    }
+  }
+  return lowest
+}
+
+function readOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch {
+    return ''
+  }
+}
