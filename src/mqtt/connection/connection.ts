@@ -52,6 +52,9 @@ const REQUESTS_MAX = 1_000
 /** Of the bytes that may wait for a client: what comes next may not find room. */
 const SLOW_SHARE = 0.9
 
+/** Error codes with which a transport closes itself because of what the client sent. */
+const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
+
 const ackView = new AckView()
 
 export class Connection implements Subscriber {
@@ -317,9 +320,11 @@ export class Connection implements Subscriber {
     this.front.flush.readEnded()
   }
 
-  #onClose(): void {
+  #onClose(error: NodeJS.ErrnoException | null): void {
     this.#isCut = true
-    this.control.end({ type: 'closed' })
+    const code = String(error?.code)
+    if (!TRANSPORT_VIOLATION.test(code)) return this.control.end({ type: 'closed' })
+    this.control.end({ type: 'closed', violation: `The client sent invalid WebSocket or TLS data: ${code}` })
   }
 
   /** Whoever does not begin with a CONNECT speaks something else, such as HTTP, and waits for no packet to end. */

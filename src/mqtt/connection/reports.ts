@@ -36,15 +36,17 @@ export class Reports {
   /** The CONNECT had not been accepted. */
   refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
     const { tenant, session, front } = this.#connection
-    const { reasonCode } = effect
-    const word = refusedWord(reasonCode)
+    const { reasonCode, initiator } = effect
+    const word = initiator === 'broker' ? brokerReason(refusedWord(reasonCode)) : 'connection-lost'
     if (word === 'bad-credentials' || word === 'not-authorized') front.traffic.authFailed(this.#claimedTenant())
     if (!front.events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
-    const aborted = method !== undefined && session.identity === null && reasonCode === REASON.UNSPECIFIED_ERROR
+    const aborted = method !== undefined && session.identity === null && initiator === 'network'
     front.events.report('client.refused', tenant, clientId, reasonCode, {
-      ...(session.identity === null ? this.#place(version) : this.#describe(session.identity, version)),
+      ...this.#place(version),
+      ...this.#login(),
       reason: aborted ? 'auth-aborted' : word,
+      initiator,
       message: told(effect.reason, reasonCode),
     })
   }
@@ -52,7 +54,7 @@ export class Reports {
   /** An accepted connection ended. */
   ended(version: ProtocolVersion, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
     const { tenant, clientId, session, front, control } = this.#connection
-    const { reasonCode } = effect
+    const { reasonCode, initiator } = effect
     const ours = reasonCode === REASON.USE_ANOTHER_SERVER || isTemporaryReason(reasonCode) || front.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !ours
     if (abrupt && front.flapping.disconnected(tenant, clientId, front.clock.monotonic())) {
@@ -61,7 +63,8 @@ export class Reports {
     if (front.events.enabled('client.disconnected')) {
       front.events.report('client.disconnected', tenant, clientId, reasonCode, {
         ...this.#describe(session.identity!, version),
-        reason: endedWord(reasonCode),
+        reason: initiator === 'broker' ? brokerReason(endedWord(reasonCode)) : REASON_BY_INITIATOR[initiator],
+        initiator,
         message: told(effect.reason, reasonCode),
         connectedMs: Math.round(front.clock.monotonic() - openedAtMs),
       })
@@ -116,7 +119,19 @@ export class Reports {
 
   #claimedTenant(): string {
     const { identity, connect } = this.#connection.session
-    return identity?.tenant ?? this.#info.certificateTenant ?? splitUserName(connect?.username ?? '').tenant
+    return (
+      identity?.tenant ?? this.#info.certificateTenant ?? splitUserName(withoutToken(connect?.username ?? '')).tenant
+    )
+  }
+
+  /** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
+  #login(): { user?: string; claimedTenant?: string } {
+    const { identity, connect } = this.#connection.session
+    if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
+    if (connect === null) return {}
+    const { username } = connect
+    const user = username === null ? this.#info.certificate?.commonName : splitUserName(withoutToken(username)).user
+    return { user: user ?? '', claimedTenant: this.#claimedTenant() }
   }
 
   #describe(identity: Identity, protocol: ProtocolVersion) {
@@ -134,6 +149,19 @@ export interface PublishedMessage {
   qos: number
   /** Of the payload. */
   bytes: number
+}
+
+/** The reason code of a client's own DISCONNECT says nothing about what the broker did. */
+const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
+
+/** Code 0x80 stands for a lost connection, unless the broker itself closed with it. */
+function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
+  return reason === 'connection-lost' ? 'internal' : reason
+}
+
+/** Clients may send a JWT as their user name (`tokenFrom: username`). It is a credential and must not reach a log or a sink. */
+function withoutToken(username: string): string {
+  return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }
 
 /** The name of the code says more, unless it is the reason itself. */

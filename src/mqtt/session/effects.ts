@@ -24,8 +24,8 @@ export type Input =
   | { type: 'end'; reasonCode: number; reason: string; serverReference?: string }
   /** What was to be sent is larger than the client takes. */
   | { type: 'unsendable'; packet: Packet['type'] }
-  /** The transport is gone. */
-  | { type: 'closed' }
+  /** The transport is gone. `violation` is set if the broker closed it because the client broke a WebSocket or TLS rule. */
+  | { type: 'closed'; violation?: string }
   | { type: 'tick' }
 
 /** Why a CONNECT is not accepted. */
@@ -62,7 +62,10 @@ export type Effect =
   /** The identity changed by re-authentication: cached permissions are void. */
   | { type: 'reauthenticated'; identity: Identity }
   /** Flush and close the transport; then give the session up. */
-  | { type: 'close'; reasonCode: number; reason: string; detach: Detach }
+  | { type: 'close'; reasonCode: number; reason: string; initiator: Initiator; detach: Detach }
+
+/** What ended a connection: the client's DISCONNECT, the loss of the transport, or a decision of the broker. */
+export type Initiator = 'client' | 'network' | 'broker'
 
 export interface Attachment {
   /** Null for a session without a trace in the inbox service. */

@@ -9,7 +9,7 @@ import {
   type Packet,
   REASON,
 } from '../codec/index.ts'
-import type { Attachment, Effect, FilterOutcome, Input, Refusal } from './effects.ts'
+import type { Attachment, Effect, FilterOutcome, Initiator, Input, Refusal } from './effects.ts'
 import { type Agreement, allowedExpiry, connack, keepAliveTimeoutMs, negotiate } from './negotiate.ts'
 import { subackReason } from './refusals.ts'
 import { getsRetained, judgeSubscribe } from './subscriptions.ts'
@@ -105,7 +105,8 @@ export class Session {
       case 'unsendable':
         return this.#onUnsendable(input.packet)
       case 'closed':
-        return this.#close(REASON.UNSPECIFIED_ERROR, 'The connection was lost')
+        if (input.violation !== undefined) return this.#close(REASON.PROTOCOL_ERROR, input.violation)
+        return this.#close(REASON.UNSPECIFIED_ERROR, 'The connection was lost', 'network')
       case 'tick':
         return this.#onTick(nowMs)
       default:
@@ -250,7 +251,7 @@ export class Session {
       this.#expirySeconds = this.agreement!.expirySeconds === 0 ? 0 : allowedExpiry(expiry, this.settings!)
     }
     this.#discardWill = packet.reasonCode === REASON.SUCCESS // [MQTT-3.14.4-3]
-    this.#close(packet.reasonCode, 'The client disconnected')
+    this.#close(packet.reasonCode, 'The client disconnected', 'client')
   }
 
   /** The client waits for it: better no connection than silence. */
@@ -266,7 +267,8 @@ export class Session {
     if (this.state === 'open') {
       const over = nowMs >= this.identityUntilMs
       if (over) return this.#end(REASON.MAXIMUM_CONNECT_TIME, 'The time that the client was authorized for is over')
-      return this.#end(REASON.KEEP_ALIVE_TIMEOUT, 'Nothing came within the keep-alive time')
+      const { keepAliveSeconds } = this.agreement!
+      return this.#end(REASON.KEEP_ALIVE_TIMEOUT, `No packet within 1.5 times the keep alive of ${keepAliveSeconds} s`)
     }
     this.#close(REASON.KEEP_ALIVE_TIMEOUT, 'No CONNECT was completed in time')
   }
@@ -295,10 +297,10 @@ export class Session {
     this.#close(reasonCode, reason)
   }
 
-  #close(reasonCode: number, reason: string): void {
+  #close(reasonCode: number, reason: string, initiator: Initiator = 'broker'): void {
     this.state = 'closed'
     const detach = { expirySeconds: this.#expirySeconds, discardWill: this.#discardWill }
-    this.#emit({ type: 'close', reasonCode, reason: boundedReason(reason), detach })
+    this.#emit({ type: 'close', reasonCode, reason: boundedReason(reason), initiator, detach })
   }
 
   #emit(effect: Effect): void {
