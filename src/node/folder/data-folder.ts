@@ -18,7 +18,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/sync-directory.js'
 import { folderError } from './folder-error.ts'
-import { acquireLock, type FolderLock, LOCK_FILE } from './folder-lock.ts'
+import { acquireLock, type FolderLock, KERNEL_LOCK_FILE, LOCK_FILE } from './folder-lock.ts'
 
 /** The data folder, held by this process alone until `lock.release()`. */
 export interface DataFolder {
@@ -31,7 +31,7 @@ export const FORMAT = 1
 export const LOG_FILE = 'flockmq.log'
 const FORMAT_FILE = 'flockmq.json'
 /** Names that do not make a folder foreign: what is there before the format file is, and what mount points hold. */
-const NEUTRAL = new Set([LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`, `${FORMAT_FILE}.new`, 'lost+found'])
+const NEUTRAL = new Set([KERNEL_LOCK_FILE, LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`, `${FORMAT_FILE}.new`, 'lost+found'])
 
 /**
  * Opens the folder that the configuration names; makes it where it is missing. `flockmq.json` marks a folder as ours:

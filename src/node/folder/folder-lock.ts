@@ -1,8 +1,22 @@
-import { closeSync, openSync, readFileSync, renameSync, statSync, unlinkSync, writeFileSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  constants,
+  fchownSync,
+  fstatSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  unlinkSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
+import { isLocked, tryLock } from './file-lock.ts'
 import { folderError } from './folder-error.ts'
-import { processMark } from './process-mark.ts'
+import { pidNamespace, processMark } from './process-mark.ts'
 
 /** The process that holds a data folder, as its pid file tells. */
 export interface Holder {
@@ -11,27 +25,61 @@ export interface Holder {
   mark: string
   /** Where its HTTP side answers; empty until it does. */
   api: string
+  /** Its PID namespace. Absent if it holds no kernel lock: an older release, or a platform without file locks. */
+  namespace?: string
 }
 
 export interface FolderLock {
   /** Writes where the HTTP side answers into the pid file, for `flockmq status`. */
   publish(api: string): void
+  /** False if the platform or the file system has no file locks, so that only the pid file protects the directory. */
+  readonly heldByKernel: boolean
+  /** Call this when nothing writes to the directory any more. */
   release(): void
+  /** For a process that exits while its storage engine is open: removes the pid file, and keeps the kernel lock to the end. */
+  removePidFile(): void
 }
 
 export const LOCK_FILE = 'flockmq.pid'
+export const KERNEL_LOCK_FILE = 'flockmq.lock'
+/** Files that the storage engines lock. They reveal an older release in another container, which takes no lock of its own. */
+const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
+/** A command that checks the lock holds it for an instant, so a busy lock is tried again. */
+const LOCK_ATTEMPTS = 10
+const LOCK_RETRY_MS = 20
 const TAKEOVER_FILE = 'flockmq.pid.takeover'
 /** An empty pid file younger than this belongs to a process that is about to write it. */
 const YOUNG_MS = 5_000
 
 /**
- * Takes the folder for this process. The pid file is made with O_EXCL: of two processes one wins. One left by a
- * process that is gone, or whose pid is another's by now, is replaced.
+ * Takes the data directory for this process: first the kernel lock, then the pid file. The pid file tells commands where the
+ * node is, and excludes the processes that take no kernel lock. It is created with O_EXCL, and replaced if it is stale.
  */
 export function acquireLock(folder: string): FolderLock {
+  let fd = takeKernelLock(folder)
   const own: Holder = { pid: process.pid, mark: processMark(process.pid) ?? '', api: '' }
-  if (!createExclusive(folder, LOCK_FILE, own)) replaceStale(folder, own)
+  if (fd !== null) own.namespace = pidNamespace()
+  const unlock = () => {
+    if (fd === null) return
+    rmSync(join(folder, KERNEL_LOCK_FILE), { force: true })
+    closeSync(fd)
+    fd = null
+  }
+  const removePidFile = () => {
+    const holder = readFile(folder, LOCK_FILE)
+    const isOwn = holder?.pid === own.pid && holder.mark === own.mark && holder.namespace === own.namespace
+    if (isOwn) unlinkSync(join(folder, LOCK_FILE))
+  }
+  try {
+    if (isEngineLocked(folder)) throw inUse(folder)
+    if (!createExclusive(folder, LOCK_FILE, own)) replaceStale(folder, own)
+  } catch (error) {
+    unlock()
+    throw error
+  }
   return {
+    heldByKernel: fd !== null,
+    removePidFile,
     publish: (api) => {
       own.api = api
       const file = join(folder, LOCK_FILE)
@@ -39,25 +87,88 @@ export function acquireLock(folder: string): FolderLock {
       renameSync(`${file}.new`, file)
     },
     release: () => {
-      const holder = readFile(folder, LOCK_FILE)
-      if (holder?.pid === own.pid && holder.mark === own.mark) unlinkSync(join(folder, LOCK_FILE))
+      removePidFile()
+      unlock()
     },
   }
 }
 
-/** The live process that holds the folder; null where nobody does. */
+/**
+ * The process that holds the data directory, or null if none does. Throws if the holder is in another container or on another
+ * machine: its pid and its loopback address would name something else here.
+ */
 export function findHolder(folder: string): Holder | null {
+  const locked = isLocked(join(folder, KERNEL_LOCK_FILE), 'shared')
   const holder = readFile(folder, LOCK_FILE)
-  return holder && isAlive(holder) ? holder : null
+  const isVisible = holder !== null && isAlive(holder)
+  if (isVisible && (locked || holder.namespace === undefined)) return holder
+  if (holder === null || !(locked || isEngineLocked(folder))) return null
+  if (isVisible) return holder
+  throw new BrokerError(
+    'CONFLICT',
+    `The data directory "${folder}" is in use by a process in another container or on another machine; ` +
+      'run this command there, or reach that node with --api',
+  )
 }
 
+/** True if the holder runs in this PID namespace. */
 export function isAlive(holder: Holder): boolean {
+  if (holder.namespace !== undefined && holder.namespace !== pidNamespace()) return false
   return processMark(holder.pid) === holder.mark
+}
+
+/** Returns the locked file descriptor, or null if there are no file locks here. */
+function takeKernelLock(folder: string): number | null {
+  const path = join(folder, KERNEL_LOCK_FILE)
+  for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
+    const fd = openLockFile(folder, path)
+    const result = tryLock(fd, 'exclusive')
+    // The previous holder deletes the file before it unlocks it, and a lock on a deleted file excludes no other process.
+    if (result === 'locked' && statSync(path, { throwIfNoEntry: false })?.ino === fstatSync(fd).ino) return fd
+    closeSync(fd)
+    if (result === 'unsupported') return null
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOCK_RETRY_MS)
+  }
+  throw inUse(folder)
+}
+
+function openLockFile(folder: string, path: string): number {
+  let fd: number
+  try {
+    fd = openSync(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o644)
+  } catch (error) {
+    throw folderError(folder, error)
+  }
+  if (process.getuid?.() !== 0) return fd
+  try {
+    // If a command that root runs is killed, the node's user must still be able to open the file.
+    const { uid, gid } = statSync(folder)
+    fchownSync(fd, uid, gid)
+  } catch {
+    // Root without CAP_CHOWN, or on a file system without owners.
+  }
+  return fd
+}
+
+function isEngineLocked(folder: string): boolean {
+  return ENGINE_LOCK_FILES.some((file) => isLocked(join(folder, file), 'exclusive'))
+}
+
+function inUse(folder: string): BrokerError {
+  const holder = readFile(folder, LOCK_FILE)
+  const who =
+    holder !== null && isAlive(holder)
+      ? `process ${holder.pid}`
+      : 'a process in another container or on another machine'
+  return new BrokerError(
+    'CONFLICT',
+    `Cannot use the data folder "${folder}": ${who} runs on it; stop that one, or name another with --data`,
+  )
 }
 
 /** Only one process at a time may remove a stale pid file, or the second would remove the first one's new file. */
 function replaceStale(folder: string, own: Holder): void {
-  refuseIfHeld(folder)
+  refuseIfHeld(folder, own)
   if (!createExclusive(folder, TAKEOVER_FILE, own)) {
     const other = readFile(folder, TAKEOVER_FILE)
     if (other && !isAlive(other)) unlinkSync(join(folder, TAKEOVER_FILE))
@@ -67,22 +178,19 @@ function replaceStale(folder: string, own: Holder): void {
     )
   }
   try {
-    refuseIfHeld(folder)
+    refuseIfHeld(folder, own)
     unlinkSync(join(folder, LOCK_FILE))
-    if (!createExclusive(folder, LOCK_FILE, own)) refuseIfHeld(folder)
+    if (!createExclusive(folder, LOCK_FILE, own)) refuseIfHeld(folder, own)
   } finally {
     unlinkSync(join(folder, TAKEOVER_FILE))
   }
 }
 
-function refuseIfHeld(folder: string): void {
+function refuseIfHeld(folder: string, own: Holder): void {
   const holder = readFile(folder, LOCK_FILE)
-  if (holder && isAlive(holder)) {
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot use the data folder "${folder}": process ${holder.pid} runs on it; stop that one, or name another with --data`,
-    )
-  }
+  // It held the kernel lock that this process holds now.
+  if (holder?.namespace !== undefined && own.namespace !== undefined) return
+  if (holder && isAlive(holder)) throw inUse(folder)
   const age = holder === null ? ageMs(join(folder, LOCK_FILE)) : Number.POSITIVE_INFINITY
   if (age < YOUNG_MS) {
     throw new BrokerError(
@@ -109,7 +217,7 @@ function createExclusive(folder: string, name: string, holder: Holder): boolean 
 
 /** Pid first and alone on its line, as everybody expects of a pid file. */
 function format(holder: Holder): string {
-  return `${holder.pid}\n${holder.mark}\n${holder.api}\n`
+  return `${holder.pid}\n${holder.mark}\n${holder.api}\n${holder.namespace ?? ''}\n`
 }
 
 function readFile(folder: string, name: string): Holder | null {
@@ -119,13 +227,15 @@ function readFile(folder: string, name: string): Holder | null {
   } catch {
     return null
   }
-  const [pid = '', mark = '', api = ''] = text.split('\n')
-  return /^\d+$/.test(pid) ? { pid: Number(pid), mark, api } : null
+  const [pid = '', mark = '', api = '', namespace = ''] = text.split('\n')
+  if (!/^\d+$/.test(pid)) return null
+  return { pid: Number(pid), mark, api, ...(namespace !== '' && { namespace }) }
 }
 
 function ageMs(file: string): number {
   try {
-    return Date.now() - statSync(file).mtimeMs
+    // A time in the future means that the clock was set back.
+    return Math.abs(Date.now() - statSync(file).mtimeMs)
   } catch {
     return Number.POSITIVE_INFINITY
   }

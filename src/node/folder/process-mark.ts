@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, readlinkSync } from 'node:fs'
 
 /**
  * When a process started, as text that two processes with the same pid never share; null where no such process runs.
@@ -7,6 +7,15 @@ import { readFileSync } from 'node:fs'
  */
 export function processMark(pid: number): string | null {
   return process.platform === 'linux' ? linuxMark(pid) : otherMark(pid)
+}
+
+/** Identifies the PID namespace of this process. A pid means nothing outside of its namespace. */
+export function pidNamespace(): string {
+  try {
+    return readlinkSync('/proc/self/ns/pid')
+  } catch {
+    return 'none'
+  }
 }
 
 function linuxMark(pid: number): string | null {
