@@ -155,8 +155,9 @@ mqtt:
     # Unsent bytes a slow client may leave before QoS 0 is dropped for it and QoS 1 and 2 wait. (bytes from
     # 64KiB to 1GiB)
     #outputBytesPerConnectionMax: 4MiB
-    # Memory of the node and its TLS processes (resident) above which no new connection is taken. (bytes from
-    # 64MiB to 1024GiB) Without a value: three quarters of the memory that this machine or container has.
+    # Memory of the node and its TLS processes (resident) above which no new connection is taken. Connections
+    # are also refused above 75% of the JavaScript heap limit (--max-old-space-size). (bytes from 64MiB to
+    # 1024GiB) Without a value: three quarters of the memory that this machine or container has.
     #processBytesMax:
     # Bytes held for all clients together (unsent, unread) above which those that hold most are closed. (bytes
     # from 16MiB to 1024GiB) Without a value: a quarter of the memory that this machine or container has.
@@ -432,6 +433,9 @@ tenants:
     #topicBytesMax: 65535
     # Refuses a payload that claims to be UTF-8 and is not; costs nothing where a message makes no claim.
     #payloadFormatValidation: true
+    # Refuses control characters and Unicode non-characters in topics, filters, client ids and user names
+    # (MQTT 5.0 5.4.9).
+    #rejectControlCharacters: false
     # Topic aliases per connection and direction; each keeps a topic in memory; 0 = none. (an integer from 0
     # to 65535)
     #topicAliasMax: 16

@@ -69,4 +69,11 @@ export const PROTOCOL_SETTINGS = {
     live: true,
     sentence: 'Refuses a payload that claims to be UTF-8 and is not; costs nothing where a message makes no claim.',
   },
+  rejectControlCharacters: {
+    type: 'boolean',
+    default: false,
+    live: true,
+    sentence:
+      'Refuses control characters and Unicode non-characters in topics, filters, client ids and user names (MQTT 5.0 5.4.9).',
+  },
 } as const satisfies SettingTable

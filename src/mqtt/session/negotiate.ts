@@ -1,5 +1,5 @@
 import type { TenantSettings } from '../../plugin/index.ts'
-import { type Connack, type Connect, type ProtocolVersion, REASON } from '../codec/index.ts'
+import { type Connack, type Connect, hasControlCharacters, type ProtocolVersion, REASON } from '../codec/index.ts'
 
 /** Bytes of a packet where the client set no limit: the most that MQTT can say. */
 const PACKET_BYTES_CEILING = 268_435_460
@@ -45,7 +45,7 @@ export interface NegotiatingHost {
 
 /** Judges a CONNECT by the tenant's settings. */
 export function negotiate(connect: Connect, settings: TenantSettings, host: NegotiatingHost): Negotiation {
-  const failure = refusal(connect, settings)
+  const failure = refusal(connect, settings) ?? controlCharacterRefusal(connect, settings)
   if (failure !== null) return { result: 'refused', ...failure }
   const properties = connect.properties
   const five = connect.version === 5
@@ -93,6 +93,20 @@ function refusal(connect: Connect, settings: TenantSettings): { reasonCode: numb
   }
   if (will.payload.length > settings.willBytesMax) {
     return { reasonCode: REASON.PACKET_TOO_LARGE, reason: 'The will is too large' }
+  }
+  return null
+}
+
+function controlCharacterRefusal(connect: Connect, settings: TenantSettings): ReturnType<typeof refusal> {
+  if (!settings.rejectControlCharacters) return null
+  const fields = [
+    ['client id', connect.clientId, REASON.CLIENT_IDENTIFIER_NOT_VALID],
+    ['user name', connect.username ?? '', REASON.BAD_USER_NAME_OR_PASSWORD],
+    ['will topic', connect.will?.topic ?? '', REASON.TOPIC_NAME_INVALID],
+  ] as const
+  for (const [name, text, reasonCode] of fields) {
+    if (hasControlCharacters(text))
+      return { reasonCode, reason: `The ${name} contains a control character or a non-character` }
   }
   return null
 }

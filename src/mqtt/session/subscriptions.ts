@@ -1,6 +1,13 @@
 import { hasWildcard, isShared } from '../../base/topic.ts'
 import type { SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
-import { isReasonAllowed, PACKET, REASON, type Subscribe, type Subscription } from '../codec/index.ts'
+import {
+  hasControlCharacters,
+  isReasonAllowed,
+  PACKET,
+  REASON,
+  type Subscribe,
+  type Subscription,
+} from '../codec/index.ts'
 import type { FilterRequest } from './effects.ts'
 import type { Agreement } from './negotiate.ts'
 import { isTemporaryReason } from './refusals.ts'
@@ -65,6 +72,7 @@ function judge(
     return REASON.SUBSCRIPTION_IDENTIFIERS_NOT_SUPPORTED
   }
   if (!fits(filter, settings)) return REASON.TOPIC_FILTER_INVALID
+  if (settings.rejectControlCharacters && hasControlCharacters(filter)) return REASON.TOPIC_FILTER_INVALID
   if (typeof allowed === 'number') {
     const isValid = isTemporaryReason(allowed) || isReasonAllowed(PACKET.SUBACK, allowed, true)
     return isValid ? allowed : REASON.UNSPECIFIED_ERROR

@@ -80,7 +80,8 @@ export const LIMIT_OPTIONS = {
     min: 64 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Memory of the node and its TLS processes (resident) above which no new connection is taken.',
+    sentence:
+      'Memory of the node and its TLS processes (resident) above which no new connection is taken. Connections are also refused above 75% of the JavaScript heap limit (--max-old-space-size).',
   },
   heldBytesMax: {
     type: 'integer',

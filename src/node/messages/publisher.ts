@@ -84,6 +84,10 @@ export class Publisher {
       const rule = "a topic is not empty, holds no + and #, and keeps to the tenant's limits on topics"
       throw new Refusal(REASON.TOPIC_NAME_INVALID, given, rule)
     }
+    if (slot.hasControlCharacters && settings.of(tenant).rejectControlCharacters) {
+      const rule = 'the topic contains a control character or a non-character, and "rejectControlCharacters" is on'
+      throw new Refusal(REASON.TOPIC_NAME_INVALID, given, rule)
+    }
     if (slot.reserved) throw new Refusal(REASON.NOT_AUTHORIZED, given, 'the broker alone publishes there')
     const message = toMessage(given, payload, hlc.next(clock.now()))
     message.topic = slot.entry.topic
