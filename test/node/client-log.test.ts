@@ -120,7 +120,7 @@ test('the text format escapes fields, messages and stacks, so that no line can b
 test.each(['.', '..'])('a client named %s can be shown and kicked', async (clientId) => {
   const first = await connect(clientId)
   const shown = await runCli(['sessions', 'show', clientId, '--data', data, '--json'])
-  expect(JSON.parse(shown.stdout)).toMatchObject({ client: clientId })
+  expect(JSON.parse(shown.stdout).session).toMatchObject({ client: clientId })
   const closed = once(first as never, 'close')
   expect(await runCli(['kick', clientId, '--data', data])).toMatchObject({ code: 0 })
   await closed
