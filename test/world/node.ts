@@ -90,6 +90,7 @@ export class Node {
   readonly quotas: Quotas
   readonly mqtt: MqttServer
   readonly #overlay: Overlay
+  readonly #wires: BrokerWorld['wires']
   readonly #endListening: () => void
   readonly #endJoining: () => void
 
@@ -98,6 +99,7 @@ export class Node {
     const { process, hostId: node, gossipAddress: address } = machine
     const { random } = world
     this.machine = machine
+    this.#wires = wires
     process.restart()
     const [clock, defer, log] = [process.clock(), process.defer(), watchLog(it, machine.name)]
     const engine = process.disk(machine.disk)
@@ -177,6 +179,8 @@ export class Node {
     }
     this.#endJoining()
     this.peers.close()
+    // The machine stays up, so every peer learns that its connection has closed.
+    this.#wires.reset(this.machine.rpcAddress)
     this.#endListening()
     this.#overlay.stop()
     await this.gossip.pause()
