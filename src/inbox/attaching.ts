@@ -1,6 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { AttachRequest } from './contract.ts'
+import type { AttachRequest, InboxHead } from './contract.ts'
 import type { InboxRanges } from './feed-host.ts'
 import type { FrontLeases } from './leases/front-leases.ts'
 import type { AttachCommand, AttachedAnswer, DetachCommand, Response } from './store/command.ts'
@@ -13,16 +13,16 @@ export interface AttachingOptions {
   leases: FrontLeases | null
 }
 
-type Connecting = Pick<AttachRequest, 'lost' | 'left' | 'waitedMs'>
+type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
 
 /** A CONNECT is answered within 5 s, where its range can be reached or not. */
 const ANSWER_MS = 4_000
 /** What its range has of that at least, however long it has waited for others. */
 const ANSWER_MS_MIN = 1_000
-/** Another node has the session: it closes its connection, or it is fenced when its lease has ended. */
+/** Another node has the session: it closes its connection, or it is fenced. */
 const FREE_MS = 15_000
-/** How often it is looked whether the session is free, where this node is not told. */
-const LOOK_MS = 2_000
+/** How often an attach is proposed while another node holds the session. Each one shows the leader that a client waits. */
+const RETRY_MS = 500
 
 /** How connections of this node become owners of sessions, and cease to be. */
 export class Attaching {
@@ -61,18 +61,25 @@ export class Attaching {
     for (const awaited of this.#waiting.get(name) ?? []) awaited.come()
   }
 
+  /** A node was fenced, so any session may be free. */
+  fenced(): void {
+    for (const name of this.#waiting.keys()) this.freed(name)
+  }
+
   async #attachHere(
     leases: FrontLeases,
     command: Omit<AttachCommand, 'nodeIncarnation'>,
     connecting: Connecting,
   ): Promise<AttachedAnswer> {
     const { key, connection } = command
-    const { lost = () => {} } = connecting
+    const { lost = () => {}, suspend = () => {} } = connecting
     await leases.ready(key, ANSWER_MS)
-    const nodeIncarnation = leases.incarnation
+    const { incarnation: nodeIncarnation, discontinuities } = leases
+    leases.owners.settleSession(nameOf(key), this.#options.ranges, nodeIncarnation)
     const answer = await this.#whenFree({ ...command, nodeIncarnation }, connecting)
-    if (leases.incarnation === nodeIncarnation && leases.holds(key)) {
-      leases.owners.add(connection, { key, nodeIncarnation, lost })
+    leases.look(this.#options.clock.monotonic())
+    if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {
+      leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
       return answer
     }
     leases.owners.owe(givenUp(command), nodeIncarnation)
@@ -95,8 +102,9 @@ export class Attaching {
   }
 
   async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachedAnswer> {
+    const { clock } = this.#options
     let deadlineMs = Math.max(ANSWER_MS_MIN, ANSWER_MS - waitedMs)
-    for (const untilMs = this.#options.clock.monotonic() + FREE_MS; ; ) {
+    for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
       // From before the answer on: between the two it may have become free.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.come)
@@ -109,7 +117,10 @@ export class Attaching {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node was held for gone; try again')
         }
-        await this.#untilFree(command.key, free, untilMs)
+        if (clock.monotonic() >= untilMs) {
+          throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: another node has it still; try again')
+        }
+        if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)
         deadlineMs = ANSWER_MS
       } finally {
         left?.removeEventListener('abort', free.come)
@@ -129,15 +140,19 @@ export class Attaching {
     }
   }
 
-  async #untilFree(key: Uint8Array, free: Awaited, untilMs: number): Promise<void> {
-    const { ranges, clock } = this.#options
-    for (;;) {
-      if (await free.within(clock, LOOK_MS)) return
-      const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: ANSWER_MS }).catch(() => undefined)
-      if (head === null || (typeof head === 'object' && 'connection' in head && head.connection === null)) return
-      if (clock.monotonic() < untilMs) continue
-      throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: another node has it still; try again')
-    }
+  /**
+   * Ends a clean session whose node has died, without waiting for the fence. Returns whether it did. A refused connection is
+   * strong evidence but no proof, so a session with stored subscriptions or an expiry always waits for the fence.
+   */
+  async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
+    const { ranges, leases } = this.#options
+    const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: ANSWER_MS })
+    const { node = null, connection = null, incarnation, expirySeconds, subscriptions } = (head ?? {}) as InboxHead
+    if (node === null || connection === null || expirySeconds > 0 || subscriptions > 0) return false
+    if (!(await leases?.isDead(node))) return false
+    const command: DetachCommand = { ...givenUp({ key, connection }), incarnation, discardWill: false, abandoned: true }
+    await ranges.mutate(key, command, { deadlineMs: ANSWER_MS })
+    return true
   }
 
   #listen(name: string): Awaited {

@@ -166,7 +166,11 @@ export class InboxClient implements Inbox {
     })
     observer.connect(this.#host, confirm, this.#source)
     observer.freed = (name) => this.#attaching.freed(name)
-    if (leases !== undefined) observer.nodeChanged = (range, effect) => leases.leaders.applied(range, effect)
+    observer.contended = (range, effect) => leases?.leaders.contended(range, effect)
+    observer.nodeChanged = (range, effect) => {
+      leases?.leaders.applied(range, effect)
+      if (effect.isFence) this.#attaching.fenced()
+    }
   }
 
   async head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null> {

@@ -154,6 +154,8 @@ export interface AttachRequest extends InboxKey {
   limits: InboxLimits
   /** The node may not act on the session any more: the connection is to be closed, now. */
   lost?: () => void
+  /** Called with true when the lease is overdue: nothing may be read or written until it is called with false. */
+  suspend?: (isSuspended: boolean) => void
   /** Aborted when the client leaves: then nobody waits for the session any more, and others get it. Fails with CANCELLED. */
   left?: AbortSignal
   /** What the CONNECT has waited for other nodes already, in ms: its range has so much less time. Default 0. */

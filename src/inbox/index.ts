@@ -43,7 +43,14 @@ export interface InboxOptions {
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
-const ALONE: LeasePorts = { landscape: () => [], send: () => {}, attach: () => {}, lonely: () => true }
+const ALONE: LeasePorts = {
+  landscape: () => [],
+  send: () => {},
+  attach: () => {},
+  lonely: () => true,
+  fastTakeover: () => false,
+  refusesConnections: async () => false,
+}
 
 /** The `inbox` service of one node: its ranges, its feeds, its client. */
 export function createInbox(options: InboxOptions): Inbox & { readonly stored: StoredTenants } {

@@ -10,7 +10,7 @@ import type { GroupFeed } from './group-feed.ts'
 import type { MemberGate } from './member-gate.ts'
 import type { News } from './remote/letters.ts'
 import type { FeedSource, Told } from './remote/source.ts'
-import type { CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
+import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { StoredBook, StoredCount } from './stored.ts'
 
@@ -56,6 +56,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** A session that was attached is free. */
   freed: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
+  contended: (range: string, effect: ContendedEffect) => void = () => {}
   #early: LeaderEffect[] = []
   readonly #firing = new Set<string>()
 
@@ -132,6 +133,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'node') this.nodeChanged(range.id, effect)
+      else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
         this.#apply(effect, leader)
         if (source !== null && isTold(effect)) source.tell(effect)
@@ -212,7 +214,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 
-  #apply(effect: Exclude<Effect, CountEffect | NodeEffect> | Grown | Claim, leader: boolean): void {
+  #apply(effect: Exclude<Effect, CountEffect | NodeEffect | ContendedEffect> | Grown | Claim, leader: boolean): void {
     switch (effect.type) {
       case 'freed':
         return this.freed(effect.name)

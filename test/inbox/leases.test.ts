@@ -38,6 +38,7 @@ class Front {
   readonly asks: { range: string; ask: Ask }[] = []
   readonly commands: Command[] = []
   readonly lost: string[] = []
+  readonly suspended = new Set<string>()
   readonly renewed: number[] = []
   landscape = [range('r', 1)]
   lonely = false
@@ -56,6 +57,8 @@ class Front {
       ports: {
         landscape: () => this.landscape,
         lonely: () => this.lonely,
+        fastTakeover: () => true,
+        refusesConnections: async () => false,
         attach: (receive) => {
           this.#receive = receive
         },
@@ -88,7 +91,9 @@ class Front {
       this.lost.push(connection)
       this.leases.owners.remove(connection)
     }
-    this.leases.owners.add(connection, { key: Buffer.from(key), nodeIncarnation: this.leases.incarnation, lost })
+    const suspend = (isSuspended: boolean) => void this.suspended[isSuspended ? 'add' : 'delete'](connection)
+    const nodeIncarnation = this.leases.incarnation
+    this.leases.addOwner(connection, { key: Buffer.from(key), nodeIncarnation, lost, suspend })
   }
 
   /** Answers what was asked since the last time. */
@@ -277,5 +282,32 @@ describe('ranges of different age', () => {
     const found = ['', 'fz', 'g', 'oz', 'p', 'z'].map((key) => rangeOf(all, Buffer.from(key))!.id)
     expect(found).toEqual(['a', 'a', 'b', 'b', 'c', 'c'])
     expect(rangeOf([], Buffer.from('x'))).toBe(null)
+  })
+})
+
+describe('a lease that is not renewed', () => {
+  function suspendedFront(): Front {
+    const front = new Front()
+    front.grant()
+    front.owns('c', 'k')
+    front.pass(2_250)
+    expect([...front.suspended]).toEqual([])
+    front.pass(250)
+    expect([...front.suspended]).toEqual(['c'])
+    return front
+  }
+
+  test('suspends connections until the next grant', () => {
+    const front = suspendedFront()
+    front.pass(4_000)
+    front.grant()
+    expect([[...front.suspended], front.lost]).toEqual([[], []])
+  })
+
+  test('closes suspended connections if their range is split, because the child does not inherit a fence', () => {
+    const front = suspendedFront()
+    front.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
+    front.pass(250)
+    expect(front.lost).toEqual(['c'])
   })
 })

@@ -10,6 +10,10 @@ export interface LeasePorts {
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
   /** Nobody else has ever been in this node's cluster: nobody holds it for gone. */
   lonely(): boolean
+  /** Whether the feature gate `fast-takeover` is open. */
+  fastTakeover(): boolean
+  /** Whether the node's host refuses a connection to its RPC port that is opened after this call. */
+  refusesConnections(node: string): Promise<boolean>
 }
 
 /** Incarnations of this node: each is higher than all before it, whatever the clock does, also over restarts. */
@@ -21,6 +25,6 @@ export interface Incarnations {
 export interface LeaseWatch {
   /** On the monotonic clock: {@link look} is called before anything is done from then on. Infinity: not now. */
   untilMs: number
-  /** Closes connections whose leases have ended. */
+  /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */
   look(nowMs: number): void
 }

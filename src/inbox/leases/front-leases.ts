@@ -7,7 +7,7 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed-host.ts'
 import { arrange, rangeOf } from './arrange.ts'
 import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
-import { Owners } from './owners.ts'
+import { type OwnerHere, Owners } from './owners.ts'
 
 export interface FrontLeasesOptions {
   /** Host id of this node. */
@@ -30,8 +30,8 @@ interface Heard {
   ms: number
 }
 
-/** Beside heartbeats: who has answered is asked alone, for so long. */
-const HEARD_MS = 2_500
+/** Requests go only to the store that granted the last one, until one stays unanswered. Then they go to all voters. */
+const HEARD_MS = 750
 /** A longer suspend of the machine invalidates the leases. A shorter one fits in the time reserved for closing. */
 const SLEPT_MS = 500
 const FIRST_KEY = new Uint8Array(0)
@@ -43,6 +43,8 @@ export class FrontLeases implements LeaseWatch {
   closed = 0
   /** Times that this node found itself fenced. */
   fenced = 0
+  /** Counts splits and merges that closed suspended connections: see {@link #closeSuspendedIn}. */
+  discontinuities = 0
   readonly owners = new Owners()
   /** Routes of this node's subscribers are made again, by a new incarnation. Resolves when all are. */
   renew: (incarnation: number) => Promise<void> = async () => {}
@@ -54,6 +56,8 @@ export class FrontLeases implements LeaseWatch {
   readonly #heard = new Map<string, Heard>()
   /** What was entered, by range; null = under way. */
   readonly #entered = new Map<string, number | null>()
+  /** The ranges whose connections are suspended. Null: the ranges have changed, so every connection must be checked. */
+  #suspended: readonly RangeDescriptor[] | null = null
   #waiting: { key: Uint8Array; done: () => void }[] = []
   /** The clock's total suspended time at the last tick. */
   #suspendedMs: number
@@ -91,6 +95,19 @@ export class FrontLeases implements LeaseWatch {
     return range !== null && this.#machine.holds(range.id, this.#nowMs())
   }
 
+  /** Registers a connection that has just attached its session, and suspends it if its lease is overdue. */
+  addOwner(connection: string, owner: Omit<OwnerHere, 'isSuspended'>): void {
+    const isSuspended = this.#isSuspended(owner.key)
+    this.owners.add(connection, { ...owner, isSuspended })
+    if (isSuspended) owner.suspend(true)
+  }
+
+  /** Whether the node's process is known to have ended, so that its clean sessions need not wait for a fence. */
+  async isDead(node: string): Promise<boolean> {
+    const { ports } = this.#options
+    return ports.fastTakeover() && (await ports.refusesConnections(node))
+  }
+
   /** Resolves when a session may be attached; refuses where that takes longer than `msMax`. */
   async ready(key: Uint8Array, msMax: number): Promise<void> {
     if (this.#isReady(key)) return
@@ -117,7 +134,7 @@ export class FrontLeases implements LeaseWatch {
   /** Another leader is known of some range that is here: it is asked at once. */
   ledAnew(): void {
     const nowMs = this.#nowMs()
-    for (const { id } of this.#spans) if (!this.#machine.holds(id, nowMs)) this.#machine.soon(id)
+    for (const { id } of this.#spans) if (nowMs >= this.#machine.activeUntilMs(id)) this.#machine.soon(id)
     this.tick()
   }
 
@@ -132,6 +149,8 @@ export class FrontLeases implements LeaseWatch {
     this.#learnRanges()
     if (this.#slept() && this.#machine.doubt().length > 0) this.#closeLost()
     for (const { key } of this.#waiting) this.#machine.soon(rangeOf(this.#spans, key)?.id ?? '')
+    // Before anything is closed, so that a connection does not send what it has buffered on its way out.
+    this.#updateSuspended()
     const { asks, close } = this.#machine.tick(nowMs)
     for (const { range, ask } of asks) this.#ask(range, ask, nowMs)
     if (close.length > 0) this.#closeLost()
@@ -156,7 +175,44 @@ export class FrontLeases implements LeaseWatch {
   }
 
   #isReady(key: Uint8Array): boolean {
-    return this.#machine.mayAcknowledge && this.holds(key)
+    const range = rangeOf(this.#spans, key)?.id ?? ''
+    return this.#machine.mayAcknowledge && this.#isRangeActive(range, this.#nowMs())
+  }
+
+  #isRangeActive(range: string, nowMs: number): boolean {
+    return this.#options.ports.lonely() || nowMs < this.#machine.activeUntilMs(range)
+  }
+
+  /** Suspends and resumes connections by the state of their leases, and sets the time of the next check. */
+  #updateSuspended(): void {
+    const nowMs = this.#nowMs()
+    let untilMs = this.#machine.endsMs()
+    const suspended: RangeDescriptor[] = []
+    for (const range of this.#spans) {
+      if (this.#isRangeActive(range.id, nowMs)) untilMs = Math.min(untilMs, this.#machine.activeUntilMs(range.id))
+      else suspended.push(range)
+    }
+    this.untilMs = this.#options.ports.lonely() ? Number.POSITIVE_INFINITY : untilMs
+    const before = this.#suspended
+    if (before?.length === suspended.length && suspended.every(({ id }, i) => id === before[i]!.id)) return
+    this.#suspended = suspended
+    this.owners.suspendWhere((key) => this.#isSuspended(key))
+  }
+
+  #isSuspended(key: Uint8Array): boolean {
+    return this.#suspended?.some((range) => within(key, range)) ?? false
+  }
+
+  /**
+   * Closes the suspended connections of ranges that were split or merged. The old range may have fenced this node, and a
+   * lease from the new range does not prove otherwise, because fences are not carried over.
+   */
+  #closeSuspendedIn(replaced: readonly RangeDescriptor[]): void {
+    const nowMs = this.#nowMs()
+    const lapsed = replaced.filter(({ id }) => !this.#isRangeActive(id, nowMs))
+    if (lapsed.length === 0) return
+    this.discontinuities++
+    this.#close((key) => lapsed.some((range) => within(key, range)))
   }
 
   #ask(range: string, ask: Ask, nowMs: number): void {
@@ -180,7 +236,7 @@ export class FrontLeases implements LeaseWatch {
 
   /** Leases have come, or gone. */
   #settle(): void {
-    this.untilMs = this.#options.ports.lonely() ? Number.POSITIVE_INFINITY : this.#machine.endsMs()
+    this.#updateSuspended()
     this.#enterHeld()
     if (this.#waiting.length === 0) return
     const ready = this.#waiting.filter(({ key }) => this.#isReady(key))
@@ -210,6 +266,9 @@ export class FrontLeases implements LeaseWatch {
     const spans = arrange([...ports.landscape(), ...here()])
     if (spans === null) return
     const before = this.#spans
+    const isKept = ({ id, epoch }: RangeDescriptor) =>
+      spans.some((span) => span.id === id && span.epoch.version === epoch.version)
+    this.#closeSuspendedIn(before.filter((range) => !isKept(range)))
     this.#spans = spans
     let changed = spans.length !== before.length
     for (const span of spans) {
@@ -221,6 +280,7 @@ export class FrontLeases implements LeaseWatch {
       this.#machine.enter(span.id, span.epoch.version, from)
     }
     if (!changed) return
+    this.#suspended = null
     for (const { id } of before) {
       if (spans.some((span) => span.id === id)) continue
       this.#machine.leave(id)
@@ -231,7 +291,11 @@ export class FrontLeases implements LeaseWatch {
   }
 
   #closeLost(): void {
-    const closed = this.owners.closeWhere(({ key }) => !this.holds(key))
+    this.#close((key) => !this.holds(key))
+  }
+
+  #close(isLost: (key: Uint8Array) => boolean): void {
+    const closed = this.owners.closeWhere(({ key }) => isLost(key))
     if (closed === 0) return
     this.closed += closed
     const message = 'Closed connections: this node has no lease of the ranges that hold their sessions'

@@ -28,7 +28,7 @@ export class NodeLeases {
   constructor(options: NodeLeasesOptions) {
     const { node, incarnations, clock, log, ports } = options
     this.#clock = clock
-    this.leaders = new RangeLeaders(options)
+    this.leaders = new RangeLeaders({ ...options, fastTakeover: () => ports.fastTakeover() })
     this.front = new FrontLeases({
       ...{ node, incarnations, clock, log, ports },
       here: () => this.leaders.landscape(),

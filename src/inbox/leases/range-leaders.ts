@@ -1,11 +1,11 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type Answer, type Ask, NODE_LEASE, NodeLeader } from '../../kv/lease/index.ts'
+import { type Answer, type Ask, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/watch.ts'
 import type { InboxRanges } from '../feed-host.ts'
-import type { NodeEffect } from '../store/command.ts'
+import type { Command, ContendedEffect, NodeEffect } from '../store/command.ts'
 import { readNodes } from '../store/nodes.ts'
 
 export interface RangeLeadersOptions {
@@ -14,11 +14,14 @@ export interface RangeLeadersOptions {
   log: Logger
   /** Takes routes of gone nodes back: see `WillPublisher`. */
   nodeGone: (node: string, incarnation: number) => Promise<void>
+  /** See `LeasePorts`. */
+  fastTakeover: () => boolean
 }
 
 interface Led {
   readonly term: number
   readonly machine: NodeLeader
+  readonly takeovers: Takeovers
   ready: boolean
   version: number
   /** Fences under way. */
@@ -100,7 +103,10 @@ export class RangeLeaders {
   /** The clock may have stood still, or what others have said may lie unread. */
   doubt(): void {
     const nowMs = this.#options.clock.monotonic()
-    for (const { led } of this.#replicas.values()) led?.machine.doubt(nowMs)
+    for (const { led } of this.#replicas.values()) {
+      led?.machine.doubt(nowMs)
+      led?.takeovers.restart(nowMs)
+    }
   }
 
   /** A node asks for a lease. Nobody answers where this store does not lead. */
@@ -112,6 +118,7 @@ export class RangeLeaders {
     this.#lookAt(replica, askedMs)
     const { led } = replica
     if (led === null) return
+    led.takeovers.requested(ask.holder, askedMs)
     replica.watched.confirm((leads) => {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
@@ -121,6 +128,12 @@ export class RangeLeaders {
       led.machine.confirmed(askedMs)
       reply(led.machine.ask(ask, nowMs))
     })
+  }
+
+  /** An attach was rejected because another node holds the session. */
+  contended(range: string, { node, incarnation }: ContendedEffect): void {
+    if (!this.#options.fastTakeover()) return
+    this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
   /** An entry was applied that changed what a range knows of a node. */
@@ -163,7 +176,8 @@ export class RangeLeaders {
     let { led } = replica
     if (led === null || led.term !== group.term) {
       const machine = new NodeLeader(nowMs, NODE_LEASE)
-      led = { term: group.term, machine, ready: false, version: 0, proposed: new Set(), owed: new Map() }
+      const takeovers = new Takeovers(nowMs)
+      led = { term: group.term, machine, takeovers, ready: false, version: 0, proposed: new Set(), owed: new Map() }
       replica.led = led
     }
     const { version } = range.latest.epoch
@@ -182,6 +196,7 @@ export class RangeLeaders {
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
     }
+    led.takeovers.restart(nowMs)
     led.ready = true
     led.version = version
     for (const { node, record } of nodes) if (record.owesRoutes) this.#owe(led, node, record.fenced)
@@ -192,11 +207,13 @@ export class RangeLeaders {
     const ranges = this.#ranges
     if (ranges === null || watched.range.merge.frozen !== null) return
     const key = watched.range.latest.start ?? FIRST_KEY
+    for (const { host, incarnation } of led.takeovers.takeDue(nowMs)) led.machine.fenceEarly(host, incarnation)
     for (const { host: node, incarnation } of led.machine.toFence(nowMs)) {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      ranges.mutateWith(key, { type: 'fence', key, node, incarnation }, () => led.proposed.delete(name))
+      // Not through the range client: it would retry at the next leader, which may have renewed the node's lease by then.
+      watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {
       if (!owed.underWay && owed.againMs <= nowMs) this.#takeRoutes(node, owed, ranges)

@@ -11,7 +11,7 @@ import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Dedup, InboxLimits, InboxSubscription } from '../contract.ts'
-import type { Command, InsertCommand } from './command.ts'
+import type { Command, DetachCommand, InsertCommand } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { TIMERS } from './schema.ts'
 import { damaged, Reading, Writer } from './wire.ts'
@@ -114,7 +114,7 @@ function writeCommand(writer: Writer, command: Command, messages: Map<Message, n
     case 'detach':
       writeFence(writer, command)
       writeOptional(writer, command.expirySeconds)
-      writer.u8(command.discardWill ? 1 : 0)
+      writer.u8(command.discardWill ? 1 : command.abandoned ? DETACH_ABANDONED : 0)
       return writer.varint(command.sentUpTo)
     case 'remove':
       return writeOptional(writer, command.incarnation)
@@ -281,10 +281,7 @@ function readCommand(reading: Reading, type: Command['type'], key: Uint8Array, m
     case 'attach':
       return readAttach(reading, key, messages)
     case 'detach':
-      return {
-        ...{ type, key, ...readFence(reading), expirySeconds: readOptional(reading) },
-        ...{ discardWill: reading.u8() === 1, sentUpTo: reading.varint() },
-      }
+      return readDetach(reading, key)
     case 'remove':
       return { type, key, incarnation: readOptional(reading) }
     case 'subscribe':
@@ -409,4 +406,17 @@ function readList<Item>(reading: Reading, read: (reading: Reading) => Item): Ite
 function readOptional(reading: Reading): number | null {
   const value = reading.varint()
   return value === 0 ? null : value - 1
+}
+
+/** In place of the `discardWill` flag. Sent only while the feature gate `fast-takeover` is open. */
+const DETACH_ABANDONED = 2
+
+function readDetach(reading: Reading, key: Uint8Array): DetachCommand {
+  const fence = readFence(reading)
+  const expirySeconds = readOptional(reading)
+  const will = reading.u8()
+  const sentUpTo = reading.varint()
+  const command: DetachCommand = { type: 'detach', key, ...fence, expirySeconds, discardWill: will === 1, sentUpTo }
+  if (will === DETACH_ABANDONED) command.abandoned = true
+  return command
 }

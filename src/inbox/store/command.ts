@@ -97,6 +97,8 @@ export interface DetachCommand extends Fenced {
   type: 'detach'
   expirySeconds: number | null
   discardWill: boolean
+  /** Sent by another node, because the connection's own node has died. The will's permission is checked again. */
+  abandoned?: true
   sentUpTo: number
 }
 
@@ -277,6 +279,7 @@ export type Effect =
   | EndedEffect
   | WillEffect
   | NodeEffect
+  | ContendedEffect
   /** `full-newest`: the new entry itself; `full-oldest`: others, for it; `session-ended`: the last member has left the group. */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
   /** Differences that the batch made. */
@@ -303,6 +306,13 @@ export interface NodeEffect {
   isFence: boolean
   /** Detached by this entry. */
   sessions: number
+}
+
+/** An attach was rejected because this incarnation of another node holds the session. */
+export interface ContendedEffect {
+  type: 'contended'
+  node: string
+  incarnation: number
 }
 
 export interface EndedEffect {

@@ -35,6 +35,7 @@ export function attach(draft: Draft, command: AttachCommand): AttachedAnswer | '
   if (before?.attached && isElsewhere(draft, before, command)) {
     // Its connection hears of it, where it still can.
     claim(draft, box, before, command)
+    draft.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
   }
   const previous = before?.attached ? { connection: before.connection, node: before.node } : null
@@ -161,7 +162,7 @@ export function detach(draft: Draft, command: DetachCommand): Response {
   if (session === null) return 'done'
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
-  const moment = command.discardWill ? 'disconnected' : 'lost'
+  const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'
   if (session.attached) letGo(draft, box, session, { ...command, moment })
   return 'done'
 }

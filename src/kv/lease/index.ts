@@ -5,4 +5,5 @@ export { type MatchMessage, type MatchReady, MatchReplica, type MatchReplicaOpti
 export { type NodeEffects, NodeHolder, type NodeState } from './node-holder.ts'
 export { NodeLeader } from './node-leader.ts'
 export { grantMaxMs, type LeaseOptions, MATCH_LEASE, NODE_LEASE, onLeadersClock } from './options.ts'
+export { FAST_TAKEOVER, Takeovers } from './takeover.ts'
 export { type Span, tiles } from './tiles.ts'

@@ -1,7 +1,8 @@
 import { assert } from '../../base/assert.ts'
 import { Asks } from './asks.ts'
 import type { Answer, Ask } from './contract.ts'
-import { type LeaseOptions, NODE_LEASE } from './options.ts'
+import { grantMaxMs, type LeaseOptions, NODE_LEASE } from './options.ts'
+import { ACTIVE_MS } from './takeover.ts'
 
 export type NodeState =
   /** Acts, and answers. */
@@ -167,6 +168,15 @@ export class NodeHolder {
   holds(range: string, nowMs: number): boolean {
     const held = this.#ranges.get(range)
     return held?.open === true && this.#actsUntil(held, nowMs)
+  }
+
+  /**
+   * Until when the connections of this range's sessions may be read and written. From then until the lease ends they stay
+   * open but suspended, because the leader may fence this node early: see `takeover.ts`.
+   */
+  activeUntilMs(range: string): number {
+    const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY
+    return untilMs - grantMaxMs(this.#options) + ACTIVE_MS
   }
 
   /** The clock may have stood still (the machine slept). What to close. */

@@ -123,6 +123,12 @@ export class NodeLeader {
     this.#replaced = this.#replaced.filter((other) => other.host !== host || other.incarnation !== incarnation)
   }
 
+  /** Fences this incarnation although its lease has not expired. The caller knows that it has suspended its sessions. */
+  fenceEarly(host: string, incarnation: number): void {
+    const node = this.#nodes.get(host)
+    if (node?.incarnation === incarnation && node.attached) node.fencing = true
+  }
+
   /** Whom to fence: proposed again until it is committed. */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []

@@ -18,12 +18,12 @@ export interface LeaseOptions {
 export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, askMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
- * What lets a front-end node act on the persistent sessions of a range of `inbox`. A leader that dies in silence is
- * followed within 5 s: who asks every second gets the next lease in time.
+ * What lets a front-end node keep the persistent sessions of a range of `inbox`. A leader that dies silently is replaced
+ * within 5 s, so no connection is closed for that. See `takeover.ts` for the shorter times within the lease.
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,
-  askMs: 1_000,
+  askMs: 500,
   closeMs: 1_000,
   driftPercent: 1,
   holdersMax: 1_024,

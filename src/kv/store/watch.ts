@@ -1,4 +1,5 @@
 import type { BrokerError } from '../../base/errors.ts'
+import type { BatchAnswer, CommandBatch } from '../client/transport.ts'
 import type { Entry } from '../raft/index.ts'
 import type { RangeDescriptor, Reader } from '../range/coprocessor.ts'
 import type { MergeState } from '../range/merge.ts'
@@ -23,6 +24,11 @@ export interface WatchedReplica {
    * may be told before this returns.
    */
   confirm(done: (leads: boolean) => void): void
+  /**
+   * Proposes one command to this replica's own log. It fails if the replica does not lead, and is never sent to another
+   * leader, so it is either committed before the first entry of any later term or not at all.
+   */
+  propose(command: unknown, done: (error: Error | null) => void): void
 }
 
 /** The answer to commands that are committed, and shown. One of the two is called, once. */
@@ -53,13 +59,26 @@ export interface ReplicaWatcher {
 /** Called for each replica of a service that is served from now on. */
 export type WatchReplicas = (replica: WatchedReplica) => ReplicaWatcher
 
+interface ServedReplica<Command> extends Pick<WatchedReplica, 'id' | 'group' | 'range'> {
+  enqueue(batch: CommandBatch<Command>, answer: BatchAnswer<unknown>): BrokerError | null
+}
+
 /** `wake`: it has something to say to its group. */
-export function watched({ id, group, range }: Omit<WatchedReplica, 'confirm'>, wake: () => void): WatchedReplica {
+export function watched<Command>(replica: ServedReplica<Command>, wake: () => void): WatchedReplica {
+  const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {
     if (!group.leads) return done(false)
     if (group.sole && group.established) return done(true)
     group.ask({ type: 'read' }, ({ type }) => done(type === 'granted' && group.leads))
     wake()
   }
-  return { id, group, range, confirm }
+  const propose: WatchedReplica['propose'] = (command, done) => {
+    const run = { stream: '', previous: 0, first: 0, count: 1, answered: 0 }
+    const epochVersion = range.latest.epoch.version
+    const batch = { range: id, epochVersion, run, keys: [], commands: [command as Command], bytes: 0, early: false }
+    const error = replica.enqueue(batch, done)
+    if (error === null) wake()
+    else done(error)
+  }
+  return { id, group, range, confirm, propose }
 }

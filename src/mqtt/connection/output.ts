@@ -67,6 +67,8 @@ export class Output {
   #shared: Buffer | null = null
   #full: Buffer[] | null = null
   #closed = false
+  /** Nothing is written while this is set. */
+  #suspended = false
   #corks = 0
   /** Writes since the transport had sent everything. */
   #writesWaiting = 0
@@ -91,6 +93,7 @@ export class Output {
   isFull(size: number, max: number): boolean {
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
     if (this.#closed) return true
+    if (this.#suspended) return this.waitingBytes > 0
     this.flush()
     this.#look()
     return this.unsentBytes > 0 && this.unsentBytes + this.pendingBytes + size > max
@@ -149,7 +152,7 @@ export class Output {
 
   /** Writes it in any case: the connection ends. */
   flushAll(): void {
-    if (this.pendingBytes === 0) return
+    if (this.pendingBytes === 0 || this.#suspended) return
     const bytes = this.pendingBytes
     this.#queue.pendingBytes -= bytes
     this.pendingBytes = 0
@@ -165,6 +168,22 @@ export class Output {
     this.#look()
     if (!this.queued) this.flush()
     if (this.onRoom !== null) this.onRoom()
+  }
+
+  /** Stops or resumes writing. What is appended in between is buffered, and counts towards the slow-consumer bound. */
+  suspend(isSuspended: boolean): void {
+    this.#suspended = isSuspended
+    if (!isSuspended && !this.queued) this.#queue.add(this)
+  }
+
+  /** Drops what a suspended output has buffered, so that a final DISCONNECT can be sent without it. */
+  discardSuspended(): void {
+    // A DISCONNECT must not be sent without the CONNACK.
+    if (!this.#suspended || (this.writtenBytes === 0 && this.pendingBytes > 0)) return
+    this.#suspended = false
+    this.#queue.pendingBytes -= this.pendingBytes
+    this.pendingBytes = 0
+    this.#drop()
   }
 
   /** Nothing is written from here on; what waits is dropped. */

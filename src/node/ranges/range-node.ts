@@ -9,6 +9,7 @@ import { INBOX_FEATURES, type LeasePorts } from '../../inbox/index.ts'
 import type { Rules } from '../../kv/balance/index.ts'
 import type { RangeClient } from '../../kv/client/client.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
+import { FAST_TAKEOVER } from '../../kv/lease/index.ts'
 import { META_RANGE_BYTES, type MetaChange, MetaObserver, metaCoprocessor } from '../../kv/meta/index.ts'
 import { cutFor } from '../../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../../kv/range/coprocessor.ts'
@@ -222,11 +223,13 @@ export class RangeNode implements MetricSource {
 
   /** Of node leases, for a service. */
   leasePorts(service: ServiceName): LeasePorts {
-    const { underlay } = this.#options.cluster
+    const { underlay, peers } = this.#options.cluster
     return {
       landscape: () => this.tidings.landscape(service),
       send: (store, range, message) => this.leaseLinks.send(store as HostId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
+      fastTakeover: () => this.meta.state.isOpen(FAST_TAKEOVER),
+      refusesConnections: (node) => peers.refusesConnections(node as HostId),
       lonely: () => underlay.cluster?.lonely === true,
     }
   }
