@@ -172,6 +172,9 @@ export class Link {
   /** What a packet may say is decided when it leaves: what is on its way cannot be called back. */
   #left(packet: Packet): void {
     const { device } = this
+    if (looksPermanent(packet, device.version)) {
+      device.fail(`M10: ${this.name} gets a refusal that looks permanent: ${JSON.stringify(packet)}`)
+    }
     switch (packet.cmd) {
       case 'connack':
         if ((packet.reasonCode ?? packet.returnCode ?? 0) > 0) return
@@ -242,6 +245,28 @@ export class Link {
     this.state = 'closed'
     this.device.it.note(`${this.name} closed`)
     this.device.lost(this)
+  }
+}
+
+/**
+ * Every request of the workload is valid and within all quotas, so every failure is temporary. It may end the connection, or
+ * reach an MQTT 5 client as a code that invites a retry.
+ */
+function looksPermanent(packet: Packet, version: 4 | 5): boolean {
+  switch (packet.cmd) {
+    case 'connack':
+      return version === 5 ? ![0, 0x88, 0x89].includes(packet.reasonCode ?? 0) : packet.returnCode !== 0
+    case 'suback':
+    case 'unsuback':
+      return (packet.granted ?? []).some((code) => (code as number) >= 0x80)
+    case 'puback':
+    case 'pubrec':
+      return ![0, 0x10, 0x83, 0x97].includes(packet.reasonCode ?? 0)
+    case 'disconnect':
+      // Server busy, server shutting down, keep-alive timeout, session taken over.
+      return ![0x89, 0x8b, 0x8d, 0x8e].includes(packet.reasonCode ?? 0)
+    default:
+      return false
   }
 }
 
