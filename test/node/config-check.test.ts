@@ -118,3 +118,17 @@ test('a node uses the expanded values, logs the warnings, and warns about settin
   expect(stopped).toMatchObject({ code: 0, stderr: '' })
   expect(node.stdout).not.toContain('hush')
 })
+
+test('pub reads its password from a file, and logs in against a UTF-16 users file', async () => {
+  write('wide.txt', Buffer.from(`\uFEFFcarol:${await hashPasswordForMosquitto('right')}\r\n`, 'utf16le'))
+  write('right', 'right\n')
+  write('wrong', 'wrong\n')
+  const env = { HOME: home, FLOCKMQ_NODE_DATA: '~/login' }
+  const auth = ['--set', 'plugins.auth=file', '--set', 'plugins.authFile.path=~/wide.txt']
+  const node = await spawnCli(['start', ...ANY_PORTS, ...auth], { env })
+  await node.waitFor(/^ready /m)
+  const publish = (file: string) =>
+    runCli(['pub', '-t', 'a', '-m', 'b', '-u', 'carol', '--password-file', file], { env })
+  const [right, wrong] = await Promise.all([publish('~/right'), publish('~/wrong')])
+  expect([right.code, wrong.code]).toEqual([0, 1])
+})

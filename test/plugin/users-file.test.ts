@@ -92,6 +92,8 @@ acl:
   test.each([
     ['acl:\n  rules:\n    - { deny: both, user: “*”, topics: a }', 'line 3: typographic quotes'],
     ['acl:\n  rules:\n    - deny: both\n      topics: a\u00A0', 'line 4: invisible character U+00A0'],
+    [`acl:\n  rules:\n    - { deny: both, topics: "a/\${clientid}" }`, 'is not expanded in this file'],
+    ['# no rules\n', 'the file is empty'],
     ['acl:\n\tdefault: allow', 'line 2: tabs are not allowed'],
     ['# rules\nuser carol\ntopic read a/#', 'line 2: this is a mosquitto ACL file'],
   ])('%j is refused with its cause', (text, problem) => {

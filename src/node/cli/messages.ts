@@ -84,6 +84,7 @@ function withClient(command: Command): Command {
     .option(...TOKEN_FILE)
     .option('-u, --user <name>', 'user name')
     .option('-P, --password [text]', 'password; without a text it is asked for')
+    .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
     .option('--tenant <tenant>', 'tenant of the user, the same as --user TENANT/NAME; with --api whose messages')
     .option('-i, --id <id>', 'client id; default a random one')
     .option('--session <seconds>', 'keep the session, and what comes for it, after the end; needs --id', integerFrom(1))

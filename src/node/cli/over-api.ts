@@ -10,7 +10,7 @@ import { apiUrlOf, type Target, targetOf } from './target.ts'
 import { tenantPath } from './tenant.ts'
 
 const OF_CLIENTS = [
-  ...['url', 'user', 'password', 'session', 'cert', 'key', 'insecure'],
+  ...['url', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],
   ...['willTopic', 'willMessage', 'willQos', 'willRetain'],
 ] as const satisfies (keyof ClientFlags)[]
 

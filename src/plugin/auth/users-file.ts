@@ -195,7 +195,8 @@ class Reader {
   fields<Name extends string>(path: Path, names: readonly Name[]): { readonly [Key in Name]?: unknown } {
     const value = this.#at(path)
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-      throw this.error(path, `expected a mapping with ${names.join(', ')}`)
+      const empty = value === null && path.length === 0 ? ', but the file is empty' : ''
+      throw this.error(path, `expected a mapping with ${names.join(', ')}${empty}`)
     }
     for (const name of Object.keys(value)) {
       if (!(names as readonly string[]).includes(name)) {
@@ -214,7 +215,12 @@ class Reader {
   /** A text, also where it is of digits. */
   text(path: Path): string {
     const value = this.#at(path)
+    if (typeof value === 'string' && /\$\{\w+\}/.test(value)) {
+      // A deny rule with such a placeholder would silently match nothing.
+      throw this.error(path, `\${...} is not expanded in this file; topic patterns take %c, %u and %t`)
+    }
     if (typeof value === 'string') return value
+    if (value === null) throw this.error(path, `the value of "${path.join('.')}" is empty`)
     throw this.error(path, `expected a text at "${path.join('.')}"; quote what YAML takes for something else`)
   }
 

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import {
   balance,
+  canonicalRuleText,
   checkRules,
   decommissionPlan,
   explain,
@@ -133,4 +134,17 @@ test('a store that holds nothing may go at once', () => {
   for (const id of ['n1', 'n2']) cluster.addStore(id)
   cluster.addRange('r1', 'inbox', ['n1'])
   expect(decommissionPlan(cluster.landscape(), 0, RULES, 'n2')).toMatchObject({ done: true, refused: [], replicas: 0 })
+})
+
+test.each([
+  ['enabled.merge', 'On', 'true'],
+  ['coolDownMs', '1m30s', '90000'],
+  ['freeBytesMin', '1Gi', '1073741824'],
+  ['slackPercent', '20%', '20'],
+  ['services.inbox.splitLoad', '10k', '10000'],
+  ['services.dist.learnersOn', 'MQTT, inbox', 'mqtt,inbox'],
+  ['services.inbox.preSplit', '0010', '0010'],
+  ['copiesMax', 'many', 'many'],
+])('%s = %s is stored as %s', (name, text, stored) => {
+  expect(canonicalRuleText(name, text)).toBe(stored)
 })

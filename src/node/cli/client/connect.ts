@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import type { QoS } from '../../../base/message.ts'
 import { isValidTopicName } from '../../../base/topic.ts'
 import type { Connect, Will } from '../../../mqtt/codec/index.ts'
+import { readSecretFile } from '../../config/references.ts'
 import type { ListenerInfo } from '../../contract.ts'
 import { askNode } from '../ask.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -19,6 +20,7 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
   user?: string
   /** True: it is asked for. */
   password?: string | true
+  passwordFile?: string
   tenant?: string
   id?: string
   /** Seconds for which the broker keeps the session without a connection. */
@@ -92,7 +94,16 @@ async function toConnect(flags: ClientFlags, url: URL): Promise<Connect> {
   }
 }
 
-async function passwordOf({ password }: ClientFlags, url: URL): Promise<string | null> {
+function readPasswordFile(path: string): string {
+  try {
+    return readSecretFile(path)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `--password-file: ${(error as Error).message}`)
+  }
+}
+
+async function passwordOf({ password, passwordFile }: ClientFlags, url: URL): Promise<string | null> {
+  if (passwordFile !== undefined) return readPasswordFile(passwordFile)
   if (password === true) return await promptHidden('Password: ')
   return password ?? (url.password === '' ? null : decodeURIComponent(url.password))
 }
