@@ -1,6 +1,6 @@
-import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { systemClock } from '../base/clock.ts'
 import { silentLogger } from '../base/logging.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
@@ -93,8 +93,18 @@ function assertUsable(directory: string): void {
   } catch (error) {
     throw folderError(path, error)
   }
+  if (existing !== path) return
   // On an existing directory this only reads: it refuses foreign content and a newer format.
-  if (existing === path) prepareDataFolder(path)
+  prepareDataFolder(path)
+  // A node that once ran as root leaves files that its own user cannot open.
+  for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
+    try {
+      accessSync(join(path, name), constants.R_OK | constants.W_OK)
+    } catch (error) {
+      // A running node may have just renamed a temporary file.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw folderError(join(path, name), error)
+    }
+  }
 }
 
 function checkSocketDirectory(key: string, path: string): string[] {
@@ -140,8 +150,10 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
     }
     case 'http':
       return isUrl(authHttp.url) ? await attempt('plugins.authHttp', () => load(false)) : []
-    default:
-      return await attempt('plugins.auth', () => load(false))
+    default: {
+      const hint = /^\w+$/.test(auth) ? '; the built-in values are none, file, jwt and http' : ''
+      return (await attempt('plugins.auth', () => load(false))).map((problem) => problem + hint)
+    }
   }
 }
 

@@ -114,7 +114,7 @@ test('a node uses the expanded values, logs the warnings, and warns about settin
   const listed = await runCli(['settings', 'acme', '--changed', '--json'], remote)
   expect(JSON.parse(listed.stdout)).toMatchObject({ settings: [{ value: 10_485_760 }], warnings: [expect.any(String)] })
 
-  const stopped = await runCli(['stop', '--timeout', '1m30s'], { env: { ...env, ADMIN_TOKEN: TOKEN } })
+  const stopped = await runCli(['stop', '--timeout', '1m30s'], { env })
   expect(stopped).toMatchObject({ code: 0, stderr: '' })
   expect(node.stdout).not.toContain('hush')
 })

@@ -55,7 +55,7 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
       `"${folder.path}" holds no ranges: its node kept them in memory, or never had any`,
     )
   }
-  const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] })
+  const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
   const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
   const engine = await openEngine(config.store, context)

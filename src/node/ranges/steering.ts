@@ -4,6 +4,7 @@ import {
   BALANCERS,
   type BalancerName,
   balance,
+  canonicalRuleText,
   isEnabled,
   type Landscape,
   type Rules,
@@ -102,14 +103,15 @@ export class Steering {
   }
 
   /** Throws what is wrong with it: CONFIG_INVALID, or CONFLICT where somebody else changed it meanwhile. */
-  async set(name: string, value: string): Promise<RuleInfo> {
+  async set(name: string, text: string): Promise<RuleInfo> {
     this.#checkName(name)
-    if (value.length > VALUE_CHARS_MAX) {
+    if (text.length > VALUE_CHARS_MAX) {
       throw new BrokerError(
         'CONFIG_INVALID',
         `The value of rule "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
       )
     }
+    const value = canonicalRuleText(name, text)
     const { replication, state } = this.#options
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]

@@ -91,7 +91,7 @@ test('a rule is set under the version that was seen, and unset to what the confi
 
 test.each([
   ['services.inbox.voters', '4', /"services.inbox.voters" is 4 and must be 1, 3, 5, 7 or 9/],
-  ['enabled.merge', 'yes', /"enabled.merge" is "yes" and must be true or false/],
+  ['enabled.merge', 'maybe', /"enabled.merge" is "maybe" and must be true or false/],
   ['enabled.catch-up', 'false', /cannot be switched off/],
   ['services.inbox.mergeBytes', '536870912', /must not be above half of splitBytes/],
   ['services.moon.voters', '3', /"services.moon.voters" is no rule; there are enabled.drain, /],
@@ -126,4 +126,10 @@ test('tables of balancers and rules', async () => {
   expect(formatBalancers(list)).toMatch(/They would do nothing now\.\n$/)
   expect(formatRules(list.rules)).toMatch(/^enabled\.zones +false +set +true$/m)
   expect(formatRules(list.rules)).toMatch(/^services\.retain\.learnersOn +- +default +-$/m)
+})
+
+test('a value with a unit is stored as a plain number, which older nodes can read', async () => {
+  const { steering, state } = world()
+  expect(await steering.set('coolDownMs', '1m30s')).toMatchObject({ value: '90000' })
+  expect(new TextDecoder().decode(state.setting(BALANCER_SECTION, 'coolDownMs')!.value)).toBe('90000')
 })
