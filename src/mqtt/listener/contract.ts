@@ -19,7 +19,10 @@ export interface Transport {
   write(buffer: Buffer): boolean
   /** Bytes not yet handed to the kernel: at 0 the caller may use its buffers again. */
   readonly writableBytes: number
-  /** No {@link onData} from now until {@link resume}; a peer that goes away is not noticed meanwhile. */
+  /**
+   * No {@link onData} from now until {@link resume}; a peer that goes away is not noticed meanwhile. The exception is a failed
+   * write: the remaining input may then be delivered just before {@link onClose}.
+   */
   pause(): void
   resume(): void
   /**

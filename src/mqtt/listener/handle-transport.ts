@@ -6,13 +6,15 @@
  * go and the reader keeps nothing (13 % less CPU). A socket and its stream would be a third of what a connection holds, and of what
  * opening it costs (bench: `connect`, `idle`, `isolation storm`).
  */
-import { writeSync } from 'node:fs'
+import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
 import { type Handle, lastRead, shutDown, socketOf } from './handle.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
+/** After a failed write, at most this many reads empty the kernel's receive buffer: 8 MiB, above Linux's default limit. */
+const FINAL_READS_MAX = 128
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 
 /** Its callbacks are the same functions for all connections, and find theirs by this. */
@@ -61,7 +63,9 @@ export class HandleTransport extends SocketTransport {
       taken = writeSync(this.#fd, buffer, 0, buffer.length)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') {
-        this.#close(error as Error)
+        this.ended = true
+        this.#read(false)
+        setImmediate(() => this.#closeAfterInput(error as Error))
         return false
       }
     }
@@ -113,6 +117,16 @@ export class HandleTransport extends SocketTransport {
     if (status < 0) this.#close(errorOf(status))
   }
 
+  /** A write has failed, usually because the client has closed. Its last packets, such as a DISCONNECT, may still be unread. */
+  #closeAfterInput(error: Error): void {
+    for (let reads = 0; reads < FINAL_READS_MAX && this.#handle !== null; reads++) {
+      const length = readAvailable(this.#fd)
+      if (length === 0) break
+      this.handleRead(length)
+    }
+    this.#close(error)
+  }
+
   #close(error: Error | null): void {
     const handle = this.#handle
     if (handle === null) return
@@ -120,6 +134,15 @@ export class HandleTransport extends SocketTransport {
     this.ended = true
     this.error = error
     handle.close(onClosed)
+  }
+}
+
+/** Reads into the shared buffer without waiting. Returns 0 at the end of the input or on an error. */
+function readAvailable(fd: number): number {
+  try {
+    return readSync(fd, readBuffer, 0, READ_BYTES, null)
+  } catch {
+    return 0
   }
 }
 

@@ -8,6 +8,18 @@ import { hookAccept } from '../../../src/mqtt/listener/handle.ts'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { cleanup, dial, listenerContext, listenerOptions, open, temporaryFolder, until } from './harness.ts'
 
+test('what a client sent before it closed is still read after a write to it has failed', async () => {
+  const { listener, seen } = await open({}, { bareHandles: true }, ({ transport }) => transport.pause())
+  const client = dial(listener)
+  await until(() => seen.length === 1)
+  await new Promise((resolve) => client.socket.write('last packet', resolve))
+  client.socket.destroy()
+  const { transport } = seen[0]!
+  await until(() => !transport.write(Buffer.from('x')))
+  await until(() => seen[0]!.closed !== undefined)
+  expect(seen[0]!.text()).toBe('last packet')
+})
+
 describe.each([
   ['bare handles', true],
   ['sockets', false],
