@@ -11,11 +11,14 @@ import type { Connection } from './connection.ts'
 import type { Control } from './control.ts'
 import type { FrontEnd } from './front-end.ts'
 import { queueLimitsOf } from './queue-limits.ts'
+import { refusedPacketIds } from './refusal-store.ts'
 import { deniedShares, isForeign, reportDenied } from './withdrawals.ts'
 
 /** An attachment with the subscriptions that the session had. */
 export interface AttachOutcome extends Attachment {
   subscriptions: readonly InboxSubscription[]
+  /** Publishes that earlier connections refused for good: see `refused-publishes.ts`. */
+  refusedPacketIds: readonly number[]
 }
 
 export type AttachRefusal = Refusal
@@ -151,7 +154,7 @@ async function attachSession(
   const needed = isKept(agreement, connect) || (await hasSession(front, key, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
   if (connection.session.state === 'closed') return GONE
-  if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [] }
+  if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
   const { persistentSessions, persistentSessionBytes } = connection.use.totals
   const isFull = agreement.expirySeconds > 0 && !(persistentSessions.hasRoom() && persistentSessionBytes.hasRoom())
   if (isFull && !(await hasSession(front, key))) {
@@ -186,6 +189,7 @@ async function attachSession(
     owner: attached.owner,
     persistent: agreement.expirySeconds > 0 || attached.sessionPresent,
     sessionPresent: attached.sessionPresent,
+    refusedPacketIds: refusedPacketIds(attached),
     subscriptions: await keepAllowed(front, connection, attached),
   }
 }

@@ -207,10 +207,12 @@ export class Connection implements Subscriber {
     if (unfinished.length > 0) this.front.defer(() => passOn(this, unfinished))
   }
 
-  /** Sends what was written so far, and says goodbye to the transport. */
-  finish(): void {
+  /** Sends what was written so far, and ends the transport. With `keepOpen` the caller ends it later. */
+  finish(keepOpen: boolean): void {
     this.output.flushAll()
     this.#pacedSink?.release()
+    // Pausing also delays the close that would follow the client's own.
+    if (keepOpen) return this.transport.pause()
     this.transport.end()
     const isUnread = this.#open && this.#blocks > 0 && !this.#parsing
     if (isUnread && this.control.willDelaySeconds !== null)

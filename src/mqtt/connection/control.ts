@@ -26,6 +26,7 @@ import { detach } from './detach.ts'
 import type { FrontEnd } from './front-end.ts'
 import { NumberedPublishes } from './numbered-publishes.ts'
 import { PersistentSubscriptions } from './persistent-subscriptions.ts'
+import { refusalStore } from './refusal-store.ts'
 import type { Registered } from './registry.ts'
 import { Reports } from './reports.ts'
 import { RetainedStream } from './retained-stream.ts'
@@ -223,8 +224,19 @@ export class Control implements Registered, ClaimedConnection {
     )
   }
 
-  /** A publish whose permission came late, or that waited until it may be matched: `sure`, now. */
-  publishLate(message: Message, packetId: number, dup: boolean, sure: boolean): void {
+  /**
+   * Routes a publish that left the hot path: it waited for its permission or the match lease, or follows a refused publish.
+   * @param hasLease the match lease was valid just now
+   */
+  publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
+    const stored = message.qos > 0 ? this.#connection.intake.storeRefusals(message.topic) : null
+    if (stored === null) return this.#routeLate(message, packetId, dup, hasLease)
+    this.#blockFor(stored, () => {
+      if (this.#connection.session.state === 'open') this.#routeLate(message, packetId, dup, false)
+    })
+  }
+
+  #routeLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
     if (message.qos === 2 && this.persistent) return this.receiveQos2(packetId, message, dup)
     const { topic, payload } = message
     if (message.qos === 0) return this.#publish(message, 0, this.#connection.intake.told(topic, payload.length))
@@ -235,7 +247,7 @@ export class Control implements Registered, ClaimedConnection {
       this.#connection.intake.received.add(packetId)
     }
     const settle = this.#connection.intake.expectAnswer(type, packetId, topic, payload.length)
-    if (sure) return this.#publish(message, packetId, settle)
+    if (hasLease) return this.#publish(message, packetId, settle)
     this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
       if (error === null) this.#publish(message, packetId, settle)
       else settle(error, 0)
@@ -379,8 +391,18 @@ export class Control implements Registered, ClaimedConnection {
       this.owner = outcome.owner
       this.#resumed = outcome.subscriptions
       this.end({ type: 'attached', attachment: outcome })
+      this.#inheritRefusals(outcome.refusedPacketIds)
       withdrawSince(generation, connection)
     })
+  }
+
+  #inheritRefusals(packetIds: readonly number[]): void {
+    const connection = this.#connection
+    if (packetIds.length === 0 || connection.session.state !== 'open') return
+    if (connection.version === 5) return connection.intake.refusals.inherit(packetIds)
+    // The client has switched to MQTT 3.x, which has no negative acknowledgement.
+    const store = refusalStore(this.#front.inbox, this.owner!)
+    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#lost(error))
   }
 
   #open(attachment: Attachment): void {
@@ -395,6 +417,7 @@ export class Control implements Registered, ClaimedConnection {
       clientPacketBytesMax: agreement.clientPacketBytesMax,
       clientTopicAliasMax: agreement.clientTopicAliasMax,
       persistent: attachment.persistent,
+      resumed: attachment.sessionPresent,
       waitingBytesMax: connection.outputBytesMax,
       queueBytesMax: session.settings!.queueBytesMax,
       target: connection.output,
@@ -415,7 +438,7 @@ export class Control implements Registered, ClaimedConnection {
   #close(effect: Extract<Effect, { type: 'close' }>): void {
     const connection = this.#connection
     const { front } = connection
-    connection.finish()
+    connection.finish(this.#withdrawsWill(effect))
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) front.counters.keepAliveTimeouts++
     if (this.#openedAtMs > 0) this.reports.ended(this.#version, effect, this.#openedAtMs)
     else this.reports.refused(this.#version, this.#clientId, effect)
@@ -429,6 +452,11 @@ export class Control implements Registered, ClaimedConnection {
     this.#gone = this.#giveUp(effect, unanswered)
   }
 
+  /** After such a DISCONNECT the socket stays open until the detach is done, so that its close confirms the withdrawal. */
+  #withdrawsWill({ detach }: Extract<Effect, { type: 'close' }>): boolean {
+    return detach.discardWill && this.willDelaySeconds !== null
+  }
+
   async #giveUp(effect: Extract<Effect, { type: 'close' }>, unanswered: number): Promise<void> {
     const { tenant, clientId, session } = this.#connection
     if (this.#attaching !== null) {
@@ -440,6 +468,7 @@ export class Control implements Registered, ClaimedConnection {
     }
     if (unanswered > 0) await this.#settle()
     if (this.owner !== null) await detach(this.#connection, this.owner, effect)
+    if (this.#withdrawsWill(effect)) this.#connection.transport.end()
     if (session.agreement !== null) this.#front.registry.release(tenant, clientId, this)
     this.#front.clients?.release(this)
     this.onGone?.()
@@ -478,9 +507,8 @@ export class Control implements Registered, ClaimedConnection {
 
   #publish(message: Message, packetId: number, done: Published): void {
     const { intake, tenant } = this.#connection
-    // While this one waited: it would go before that one, which comes again.
-    const before = message.qos > 0 ? intake.failures.before(message.topic, packetId) : null
-    if (before !== null) return intake.failures.refuse(packetId, done, before)
+    const error = message.qos > 0 ? intake.refusalFor(packetId, message.topic, intake.nextPosition) : null
+    if (error !== null) return done(error, 0)
     this.#connection.publishedFar = true
     this.#front.router.publishKept(tenant, message, null, done, this.#connection)
   }

@@ -31,15 +31,19 @@ import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { InboundAliases } from '../session/topic-alias.ts'
 import { publishReason } from '../session/words.ts'
 import type { Connection } from './connection.ts'
-import { Failures } from './failures.ts'
 import type { FrontEnd } from './front-end.ts'
 import { PublishGate } from './publish-gate.ts'
+import { refusalStore } from './refusal-store.ts'
+import { RefusedPublishes } from './refused-publishes.ts'
 
 /** A run of packets for another node, at most: it fits in a frame beside others. */
 const FAR_RUN_BYTES_MAX = 16 * 1024
 
 /** So many clients may have all the bytes under way that one may have; then each has fewer. */
 const CLIENTS_IN_FULL = 4
+
+/** After a publish has waited for the match lease in vain, those behind it fail without waiting for this long. */
+const NO_LEASE_MS = 1_000
 
 // One of each serves all connections: packets are handled one at a time, to the end.
 const view = new PublishView()
@@ -56,8 +60,10 @@ export class Intake {
   /** Publishes whose outcome is not known yet. */
   unanswered = 0
   #unansweredBytes = 0
-  /** Null: nothing has failed. */
-  #failures: Failures | null = null
+  /** Allocated when the first publish fails. */
+  #refusals: RefusedPublishes | null = null
+  /** The last failure to get the match lease. */
+  #noLease: { error: Error; untilMs: number } | null = null
   /** Null stands for a topic name that was refused. */
   readonly #aliases: InboundAliases<TopicSlot | null> | null
   #gate: PublishGate | null = null
@@ -114,8 +120,11 @@ export class Intake {
     if (slot === null) return
     // Its routes were just searched for, which takes long where thousands of filters match.
     if (slot.entry.derived === null) this.#lookAtTurn()
-    if (!this.#isAcceptable()) return
-    if (view.qos > 0 && this.#isOverReceiveMaximum(reader)) return
+    if (!this.#isAcceptable(slot)) return
+    if (view.qos > 0) {
+      if (this.#isOverReceiveMaximum(reader)) return
+      this.#refusals?.read(view.packetId, slot.entry.topic, view.dup, this.#acks.nextTicket)
+    }
     if (slot.reserved) return this.#unsure(slot, false)
     if (this.#generation !== this.#front.auth.generation) {
       this.permissionsChanged(this.#connection.session.identity!.permissions)
@@ -222,13 +231,13 @@ export class Intake {
     const { qos, packetId } = view
     const { router } = this.#front
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    const isNew = qos === 1 || (qos === 2 && !this.received.has(packetId))
-    const before = isNew ? (this.#failures?.before(slot.entry.topic, packetId) ?? null) : null
-    if (before !== null) {
-      const settle = this.expectAnswer(type, packetId, slot.entry.topic, view.end - view.payloadStart)
-      return this.failures.refuse(packetId, settle, before)
+    // A retransmitted QoS 2 publish may already have a publish number. Refusing it here would leave its packet id bound.
+    const isNumbered = qos === 2 && view.dup && this.#connection.control.persistent
+    if (qos > 0 && !isNumbered && !router.isSure(this.#connection.tenant)) return this.#awaitRoutes(slot)
+    if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
+      this.#fill(slot)
+      return this.#connection.control.publishLate(publication.message(), packetId, view.dup, true)
     }
-    if (qos > 0 && !router.isSure(this.#connection.tenant)) return this.#awaitRoutes(slot)
     if (qos === 2 && !this.#isNewQos2(slot, packetId)) return
     this.#fill(slot)
     const fanout = router.fanout(slot.entry)
@@ -262,7 +271,7 @@ export class Intake {
       traffic.answers.observe((this.#front.clock.monotonic() - readAtMs) / 1_000)
       const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       if (type === PACKET.PUBREC && reason >= 0x80) this.received.delete(packetId)
-      if (reason >= 0x80 && this.#mayComeAgain(type, error!)) this.failures.failed(packetId, topic, error!)
+      if (reason >= 0x80 && this.#blocksLaterPublishes(error!)) this.refusals.failed(packetId, topic, ticket, error!)
       if (error !== null || this.#front.events.messages) {
         this.#connection.control.reports.published(
           { topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes },
@@ -304,7 +313,7 @@ export class Intake {
   #answer(type: number, packetId: number, reasonCode: number): void {
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
     else if (type === PACKET.PUBREC) this.#connection.control.refusedQos2(packetId)
-    this.#failures?.told(packetId)
+    this.#refusals?.acknowledged(packetId)
     this.#connection.writeAnswer(type, packetId, reasonCode)
   }
 
@@ -405,7 +414,7 @@ export class Intake {
   }
 
   /** The tenant's settings that concern single messages. */
-  #isAcceptable(): boolean {
+  #isAcceptable(slot: TopicSlot): boolean {
     const settings = this.#connection.session.settings!
     if (view.qos > settings.maximumQos) {
       this.#connection.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS is over the announced maximum') // [MQTT-3.2.2-11]
@@ -413,6 +422,10 @@ export class Intake {
     }
     if (view.retain && !settings.retainEnabled) {
       this.#connection.fail(REASON.RETAIN_NOT_SUPPORTED, 'RETAIN is not available') // [MQTT-3.2.2-14]
+      return false
+    }
+    if (slot.hasControlCharacters && settings.rejectControlCharacters) {
+      this.#refusePublish(REASON.TOPIC_NAME_INVALID, 'The topic name contains a control character or a non-character')
       return false
     }
     const checked = view.payloadFormat === 1 && settings.payloadFormatValidation
@@ -446,29 +459,53 @@ export class Intake {
     const { packetId, dup } = view
     this.#fill(slot)
     const message = publication.message()
+    const noLease = this.#noLease
+    if (noLease !== null && this.#front.clock.monotonic() < noLease.untilMs) {
+      return this.#refuseLate(message, packetId, noLease.error)
+    }
     this.#connection.block()
     this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
       if (this.#connection.session.state === 'closed') return
       if (error === null) this.#connection.control.publishLate(message, packetId, dup, true)
-      else this.#refuseLate(message, packetId, error)
+      else {
+        this.#noLease = { error, untilMs: this.#front.clock.monotonic() + NO_LEASE_MS }
+        this.#refuseLate(message, packetId, error)
+      }
       this.#connection.unblock()
     })
   }
 
-  get failures(): Failures {
-    return (this.#failures ??= new Failures(this.#connection))
+  get refusals(): RefusedPublishes {
+    if (this.#refusals !== null) return this.#refusals
+    const { control, version } = this.#connection
+    const store = version === 5 && control.persistent ? refusalStore(this.#front.inbox, control.owner!) : null
+    this.#refusals = new RefusedPublishes(store, this.#underWayMax)
+    return this.#refusals
   }
 
-  /** Those that have numbers are looked after where they get them. Version 5 hears of a quota, and goes on with what is smaller. */
-  #mayComeAgain(type: number, error: Error): boolean {
-    if (type === PACKET.PUBREC && this.#connection.control.persistent) return false
+  /** The place among this connection's publishes that {@link expectAnswer} assigns next. */
+  get nextPosition(): number {
+    return this.#acks.nextTicket
+  }
+
+  /** See {@link RefusedPublishes.errorFor}. */
+  refusalFor(packetId: number, topic: string, position: number): Error | null {
+    return this.#refusals?.errorFor(packetId, topic, position) ?? null
+  }
+
+  /** See {@link RefusedPublishes.store}. */
+  storeRefusals(topic: string): Promise<void> | null {
+    return this.#refusals?.store(topic) ?? null
+  }
+
+  /** An MQTT 5 client that exceeds a quota may continue with messages that fit. */
+  #blocksLaterPublishes(error: Error): boolean {
     return this.#connection.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
   }
 
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
     // [MQTT-4.3.3-10]: it was routed before
     if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
-    this.failures.failed(packetId, null, error)
     this.expectAnswer(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
   }
 

@@ -5,7 +5,6 @@ import type { Owner } from '../../inbox/index.ts'
 import { PACKET } from '../codec/index.ts'
 import { hashKey } from '../registry/hash.ts'
 import type { Connection } from './connection.ts'
-import { RecentFailures } from './recent-failures.ts'
 
 /** A publish on its way. */
 interface Numbered {
@@ -27,21 +26,16 @@ interface Failure extends Numbered {
  *
  * Those that wait until they may be matched are given up with the connection, and their numbers with them, and so is all
  * that came after one that was given up. The client sends all of them again: nothing that came later has gone before, and
- * they are new to everybody. A client of version 5 is told of each failure; until its turn to be told has come, what it
- * published behind it to the same topic fails too.
+ * they are new to everybody. An MQTT 5 client gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its
+ * later publishes in order.
  */
 export class NumberedPublishes {
   readonly #connection: Connection
   readonly #waiting = new Set<(error: Error) => void>()
   /** Those whose client is yet to be told, by packet id. */
   readonly #failed = new Map<number, Failure>()
-  /** Those whose client was told, and may not have heard. */
-  readonly #told = new RecentFailures()
   /** The first one that comes again, all those behind it too: they must not overtake it. */
   #givenUp: Failure | null = null
-  #count = 0
-  /** Null: the connection is there. What its client was told last it may never hear. */
-  #closedAtMs: number | null = null
 
   constructor(connection: Connection) {
     this.#connection = connection
@@ -49,13 +43,11 @@ export class NumberedPublishes {
 
   receive(owner: Owner, packetId: number, message: Message, dup: boolean): void {
     const { front, intake, tenant } = this.#connection
-    const publish: Numbered = { at: ++this.#count, packetId, message }
+    const publish: Numbered = { at: intake.nextPosition, packetId, message }
     const settle = intake.expectAnswer(PACKET.PUBREC, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
-      const isBehind = this.#failedBefore(publish) === error
       this.#fail({ ...publish, error, keepsNumber })
-      if (isBehind) intake.failures.refuse(packetId, settle, error)
-      else settle(error, 0)
+      settle(error, 0)
     }
     front.inbox.receive(owner, packetId, dup ? digestOf(message) : null).then(
       (assigned) => {
@@ -72,7 +64,8 @@ export class NumberedPublishes {
           })
         })
       },
-      (error: Error) => fail(error, false),
+      // The number may have been committed, now or for an earlier transmission.
+      (error: Error) => fail(error, true),
     )
   }
 
@@ -81,16 +74,12 @@ export class NumberedPublishes {
     const failure = this.#failed.get(packetId)
     this.#failed.delete(packetId)
     if (failure === undefined || !this.#tells) return
-    const nowMs = this.#nowMs
-    this.#told.failed(packetId, failure.message.topic, failure.error, nowMs)
-    this.#told.told(packetId, nowMs)
     if (failure.keepsNumber)
       this.#connection.front.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
   }
 
   /** The connection is gone; its session is not given up yet. */
   close(): void {
-    this.#closedAtMs = this.#nowMs
     const error = new BrokerError('CANCELLED', 'Cannot route a publish: its connection is gone')
     for (const refuse of [...this.#waiting]) refuse(error)
   }
@@ -102,16 +91,9 @@ export class NumberedPublishes {
   }
 
   /** Why a publish may not go on: it would overtake one that comes again, or may. */
-  #failedBefore({ at, message }: Numbered): Error | null {
+  #failedBefore({ at, packetId, message }: Numbered): Error | null {
     if (this.#givenUp !== null && this.#givenUp.at < at) return this.#givenUp.error
-    for (const failure of this.#failed.values()) {
-      if (failure.at < at && failure.message.topic === message.topic) return failure.error
-    }
-    return this.#told.of(message.topic, this.#nowMs)
-  }
-
-  get #nowMs(): number {
-    return this.#closedAtMs ?? this.#connection.front.clock.monotonic()
+    return this.#connection.intake.refusalFor(packetId, message.topic, at)
   }
 
   get #tells(): boolean {

@@ -31,6 +31,11 @@ export class AckOrder {
     return this.#end - this.#first
   }
 
+  /** The ticket that {@link open} returns next. Tickets rise in the order of the publishes. */
+  get nextTicket(): number {
+    return this.#end
+  }
+
   /** An ack that is ready already. */
   ready(type: number, packetId: number, reasonCode: number): void {
     if (this.#first === this.#end) return this.#write(type, packetId, reasonCode)

@@ -490,12 +490,14 @@ describe('until this node may match', () => {
   test('QoS 1 behind one that failed in part fails too, though other parts take their time', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', properties: { sessionExpiryInterval: 60 } })
-    const publisher = await harness.connect()
+    const publisher = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
     harness.retain.sets.shut()
     harness.inbox.insertError = new BrokerError('NO_QUORUM', 'Cut off')
     publisher.publish('t', 'a', { qos: 1, retain: true })
     await harness.settle()
     harness.inbox.insertError = null
+    // The refusal cannot be stored either, so nothing may pass it.
+    harness.inbox.receive = () => Promise.reject(new BrokerError('NO_QUORUM', 'Cut off'))
     publisher.publish('t', 'b', { qos: 1 })
     for (let i = 0; i < 2; i++) expect((await publisher.expect('puback')).reasonCode).toBeGreaterThanOrEqual(0x80)
     expect(harness.inbox.inserted).toHaveLength(1)
@@ -541,12 +543,12 @@ describe('until this node may match', () => {
     await publish('t', 'c', 1)
     await harness.run(2_000)
     await publish('t', 'd', 1)
-    expect([inserted(), client.transport.paused]).toEqual([['a', 'b'], true])
+    expect(inserted()).toEqual(['a', 'b'])
     first.open()
-    for (const expected of [0, 0x83, 0x83]) expect((await client.expect('puback')).reasonCode).toBe(expected)
-    await harness.run(1_200)
+    for (const expected of [0, 0x83, 0x83, 0x83]) expect((await client.expect('puback')).reasonCode).toBe(expected)
+    await publish('t', 'e', 1)
     expect((await client.expect('puback')).reasonCode).toBe(0)
-    expect([inserted(), client.transport.paused]).toEqual([['a', 'b', 'd'], false])
+    expect([inserted(), client.transport.paused]).toEqual([['a', 'b', 'e'], false])
   })
 
   test('QoS 2 of a session behind one that might not be matched fails too', async () => {

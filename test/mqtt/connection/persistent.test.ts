@@ -407,8 +407,8 @@ describe('QoS 2 of a persistent publisher', () => {
       await harness.run(1_000)
       waiting[3]!(null)
       await harness.settle()
-      // Version 5 was told a second ago.
-      expect(subscriber.payloads()).toEqual(version === 5 ? ['z'] : [])
+      // No amount of time shows that the client has received the refusal of x.
+      expect(subscriber.payloads()).toEqual([])
     },
   )
 

@@ -1,0 +1,152 @@
+/**
+ * Keeps a client's messages in order when one of its publishes fails.
+ *
+ * A client retransmits a publish whose negative acknowledgement it never received, and the broker cannot tell whether it was
+ * received. If a later publish on the topic was routed meanwhile, the retransmission would arrive out of order. Two rules prevent that:
+ *
+ * 1. A publish fails too if an earlier one on its topic fails while it waits, or has failed and its acknowledgement is not sent yet.
+ *    That is enough for MQTT 3.x, where a failure closes the connection, and for clean sessions, which never retransmit.
+ * 2. In a persistent MQTT 5 session, the refusal is stored in the session before a later publish on the topic is routed. A
+ *    retransmission of that packet id is then refused again, on any node.
+ *
+ * A refusal is forgotten once the client has proved that it received it: by reusing the packet id, by sending Receive Maximum
+ * further publishes, or by not retransmitting it after it reconnects. That also bounds the number of refusals kept.
+ */
+import { BrokerError } from '../../base/errors.ts'
+
+/** The refused packet ids of one persistent session. Both calls resolve when the change is committed. */
+export interface RefusalStore {
+  add(packetId: number): Promise<unknown>
+  remove(packetId: number): Promise<unknown>
+}
+
+interface Refusal {
+  readonly packetId: number
+  readonly topic: string
+  readonly error: Error
+  /** Its place among the connection's publishes: its `AckOrder` ticket. */
+  readonly position: number
+  /** It failed for a cause of its own rather than by rule 1, and its acknowledgement still waits behind earlier ones. */
+  blocksNew: boolean
+  /** The session may hold it, so forgetting it takes a write. */
+  written: boolean
+}
+
+export class RefusedPublishes {
+  readonly #store: RefusalStore | null
+  readonly #receiveMaximum: number
+  /** By packet id, oldest first. */
+  readonly #all = new Map<number, Refusal>()
+  /** By topic: the refusals that no later publish may pass yet. */
+  readonly #blocking = new Map<string, Set<Refusal>>()
+  /** Packet ids that earlier connections stored, and that the client has not retransmitted so far. */
+  readonly #inherited = new Set<number>()
+  /** Packet ids of retransmissions that are being refused again. */
+  readonly #retransmitted = new Set<number>()
+
+  /** @param store null if the client never retransmits after a negative acknowledgement */
+  constructor(store: RefusalStore | null, receiveMaximum: number) {
+    this.#store = store
+    this.#receiveMaximum = receiveMaximum
+  }
+
+  /** Takes over the refusals that a resumed session holds. */
+  inherit(packetIds: readonly number[]): void {
+    for (const packetId of packetIds) this.#inherited.add(packetId)
+  }
+
+  /** Notes a QoS 1 or 2 PUBLISH as it is read. */
+  read(packetId: number, topic: string, dup: boolean, position: number): void {
+    this.#forgetReceived(packetId, dup, position)
+    if (this.#store !== null || this.#blocksNew(topic)) return
+    for (const refusal of this.#blocking.get(topic) ?? []) this.#forget(refusal)
+  }
+
+  /** Whether the publish has to pass {@link store} and {@link errorFor} before it is routed. */
+  affects(packetId: number, topic: string): boolean {
+    return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
+  }
+
+  /**
+   * Stores the refusals on a topic, so that the next publish may pass them. Returns null if there is nothing to store. Never
+   * rejects: a refusal that could not be stored keeps blocking.
+   */
+  store(topic: string): Promise<void> | null {
+    const store = this.#store
+    const refusals = this.#blocking.get(topic)
+    if (store === null || refusals === undefined || this.#blocksNew(topic)) return null
+    const writes = [...refusals].map(async (refusal) => {
+      refusal.written = true
+      await store.add(refusal.packetId)
+      this.#unblock(refusal)
+    })
+    // More publishes on the topic may have failed meanwhile.
+    return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
+  }
+
+  /** Why a publish must fail instead of being routed now; null if it may be routed. */
+  errorFor(packetId: number, topic: string, position: number): Error | null {
+    if (this.#retransmitted.has(packetId)) {
+      return new BrokerError('UNAVAILABLE', 'This publish was refused on an earlier connection; publish it again')
+    }
+    for (const refusal of this.#blocking.get(topic) ?? []) if (refusal.position < position) return refusal.error
+    return null
+  }
+
+  failed(packetId: number, topic: string, position: number, error: Error): void {
+    const written = this.#retransmitted.delete(packetId)
+    // A failure by rule 1 does not block new publishes. Otherwise a steady publisher would never succeed again.
+    const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
+    const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
+    const earlier = this.#all.get(packetId)
+    if (earlier !== undefined) this.#forget(earlier)
+    this.#all.set(packetId, refusal)
+    if (!written) this.#blocking.set(topic, (this.#blocking.get(topic) ?? new Set()).add(refusal))
+  }
+
+  /** The acknowledgement of this packet id has been written to the connection. */
+  acknowledged(packetId: number): void {
+    const refusal = this.#all.get(packetId)
+    if (refusal !== undefined) refusal.blocksNew = false
+  }
+
+  #blocksNew(topic: string): boolean {
+    for (const { blocksNew } of this.#blocking.get(topic) ?? []) if (blocksNew) return true
+    return false
+  }
+
+  /** Forgets the refusals that, as this PUBLISH proves, the client has received. */
+  #forgetReceived(packetId: number, dup: boolean, position: number): void {
+    if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)
+    else if (this.#retransmitted.delete(packetId)) this.#remove(packetId)
+    if (!dup) {
+      // Retransmissions come before new publishes [MQTT-4.6.0-1].
+      for (const id of this.#inherited) this.#remove(id)
+      this.#inherited.clear()
+    }
+    const reused = this.#all.get(packetId)
+    if (reused !== undefined && !reused.blocksNew) this.#forget(reused)
+    for (const refusal of this.#all.values()) {
+      if (refusal.blocksNew || position - refusal.position < this.#receiveMaximum) break
+      this.#forget(refusal)
+    }
+  }
+
+  #forget(refusal: Refusal): void {
+    this.#all.delete(refusal.packetId)
+    this.#unblock(refusal)
+    if (refusal.written) this.#remove(refusal.packetId)
+  }
+
+  #unblock(refusal: Refusal): void {
+    const refusals = this.#blocking.get(refusal.topic)
+    if (refusals?.delete(refusal) && refusals.size === 0) this.#blocking.delete(refusal.topic)
+  }
+
+  /** If the write fails, the next connection inherits the packet id and removes it. */
+  #remove(packetId: number): void {
+    this.#store?.remove(packetId).catch(ignore)
+  }
+}
+
+function ignore(): void {}
