@@ -70,12 +70,24 @@ export class Passer extends Subscriber {
   }
 }
 
+/** A DISCONNECT after which the client waited until the broker closed the connection. */
+export interface Withdrawal {
+  /** Id of the will. */
+  id: string
+  node: string | undefined
+  sentMs: number
+  closedMs: number
+}
+
 /** Its session ends with its connection, and so does its life: each connection has a will, which the watcher is to get. */
 export class Mortal extends Peer {
   #will: Publish | null = null
   #polite = false
   /** Ids of wills of connections that ended with a DISCONNECT while nothing failed. */
   readonly cancelled = new Set<string>()
+  /** DISCONNECTs that were sent while faults may have been active. */
+  readonly withdrawals: Withdrawal[] = []
+  #withdrawing: Omit<Withdrawal, 'closedMs'> | null = null
   /** Ids of all wills. */
   readonly wills: string[] = []
 
@@ -101,6 +113,17 @@ export class Mortal extends Peer {
     super.part()
   }
 
+  /** Sends DISCONNECT, and records when the broker closes the connection. */
+  withdraw(): void {
+    this.#withdrawing = { id: this.#will!.id, node: this.way?.node, sentMs: this.around.now() }
+    this.#polite = true
+    super.part()
+  }
+
+  get withdrawing(): boolean {
+    return this.#withdrawing !== null
+  }
+
   /** Says good-bye; whether the node hears it, nobody knows. */
   quit(): void {
     this.#polite = true
@@ -113,6 +136,8 @@ export class Mortal extends Peer {
 
   /** Accepted once, and not said good-bye: the will is due. */
   protected override disconnected(): void {
+    if (this.#withdrawing !== null) this.withdrawals.push({ ...this.#withdrawing, closedMs: this.around.now() })
+    this.#withdrawing = null
     if (this.#polite) return
     const nowMs = this.around.now()
     Object.assign(this.#will!, { outcome: 'ok', sentMs: nowMs, answeredMs: nowMs })

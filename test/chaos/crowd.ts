@@ -167,6 +167,7 @@ export class Crowd {
     for (const mortal of this.#mortals) {
       mortal.part()
       this.judge.cancel(mortal.cancelled)
+      for (const withdrawal of mortal.withdrawals.splice(0)) this.judge.withdrawn(withdrawal)
     }
   }
 
@@ -245,8 +246,10 @@ export class Crowd {
     if (what < 6) {
       const mortal = this.#one(this.#mortals)
       if (!mortal.online) return mortal.join()
-      const end = this.#random.below(4)
+      if (mortal.withdrawing) return
+      const end = this.#random.below(6)
       if (end === 0) mortal.quit()
+      else if (end >= 4) mortal.withdraw()
       else if (end === 1) mortal.stray()
       else mortal.drop()
       return

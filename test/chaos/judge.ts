@@ -1,7 +1,11 @@
 import { check, type History, type Publish, type Violation } from '../durability/checker.ts'
-import type { Overheard } from './clients.ts'
+import type { Overheard, Withdrawal } from './clients.ts'
 import { Logbook } from './logbook.ts'
 import { describeOvertaken, mayOvertake } from './overtaken.ts'
+import { nodeName } from './plan.ts'
+
+/** The broker waits longer than this for a quorum, and the client longer for the broker, before either gives up. */
+const WITHDRAWAL_MS_MAX = 1_500
 
 export const checkNames = [
   'lost',
@@ -62,6 +66,8 @@ export class Judge {
     wills: 0,
     lateAfterMove: 0,
     lateAfterRefusal: 0,
+    withdrawnWills: 0,
+    uncertainWithdrawals: 0,
   }
 
   constructor(history: History, without: readonly CheckName[], logbook = new Logbook()) {
@@ -81,6 +87,16 @@ export class Judge {
   /** Wills that must not come any more. */
   cancel(ids: Iterable<string>): void {
     for (const id of ids) this.#cancelled.add(id)
+  }
+
+  /** The broker closes a connection after a DISCONNECT once the will is withdrawn. A close by a dying node proves nothing. */
+  withdrawn({ id, node, sentMs, closedMs }: Withdrawal): void {
+    const nodeFailed = this.#logbook
+      .between(sentMs, closedMs)
+      .some(({ deed }) => 'nodes' in deed && deed.nodes.some((index) => nodeName(index) === node))
+    const certain = !nodeFailed && closedMs - sentMs < WITHDRAWAL_MS_MAX
+    this.counts[certain ? 'withdrawnWills' : 'uncertainWithdrawals']++
+    if (certain) this.#cancelled.add(id)
   }
 
   /** Judges what there is, and forgets what is older than this round. Gives what is new. */

@@ -1,6 +1,6 @@
 import type { Overtaken, Way } from '../durability/checker.ts'
 import type { Logbook } from './logbook.ts'
-import { type Deed, describeDeed } from './plan.ts'
+import { type Deed, describeDeed, nodeName } from './plan.ts'
 
 /** A CONNECT waits so long for what its client published on another node, and no longer: src/mqtt/registry. */
 const WAIT_MS = 1_500
@@ -27,10 +27,10 @@ export function mayOvertake({ late, later, delivery }: Overtaken, logbook: Logbo
 
 /** Whether the fault can both hide the old connection from the new node and hold back the messages of `oldNode`. */
 function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined): boolean {
-  const name = (index: number) => `n${index + 1}`
   if (deed.kind === 'slow') return false
-  if (deed.kind === 'cut') return deed.ways.some(({ from, to }) => name(from) === oldNode || name(to) === oldNode)
-  const stopped = deed.nodes.map(name)
+  if (deed.kind === 'cut')
+    return deed.ways.some(({ from, to }) => nodeName(from) === oldNode || nodeName(to) === oldNode)
+  const stopped = deed.nodes.map(nodeName)
   return stopped.includes(oldNode) || (deed.kind === 'stop' && stopped.some((node) => node === subscriberNode))
 }
 

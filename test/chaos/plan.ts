@@ -90,15 +90,19 @@ function skewed(random: Random, max: number): number {
   return Math.floor(random.float() ** 2 * (max + 1))
 }
 
+export function nodeName(index: number): string {
+  return `n${index + 1}`
+}
+
 export function describeFault({ atMs, forMs, deed }: Fault): string {
   return `${(atMs / 1_000).toFixed(1)} s, for ${(forMs / 1_000).toFixed(1)} s: ${describeDeed(deed)}`
 }
 
 export function describeDeed(deed: Deed): string {
   if (deed.kind === 'cut' || deed.kind === 'slow') {
-    const ways = deed.ways.map(({ from, to }) => `n${from + 1}>n${to + 1}`).join(' ')
+    const ways = deed.ways.map(({ from, to }) => `${nodeName(from)}>${nodeName(to)}`).join(' ')
     const how = deed.kind === 'slow' ? ` by ${deed.delayMs} ms, loss ${deed.lossPercent} %` : ''
     return `${deed.kind} ${ways}${how}`
   }
-  return `${deed.kind} ${deed.nodes.map((node) => `n${node + 1}`).join(' ')}`
+  return `${deed.kind} ${deed.nodes.map(nodeName).join(' ')}`
 }
