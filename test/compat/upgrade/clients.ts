@@ -4,7 +4,7 @@ import { Client } from '../client.ts'
 import type { Published, Receiver } from './ledger.ts'
 
 const TICK_MS = 50
-/** A connection without a CONNACK after this time is given up. */
+/** A connection without a CONNACK after this time is dropped. */
 const CONNECT_MS_MAX = 15_000
 
 abstract class ReconnectingClient {
