@@ -316,7 +316,7 @@ describe('what is wrong is one clear line, and nothing is harmed', () => {
   test('certificates of nodes that cannot be read', async () => {
     const set = ['cert', 'key', 'ca'].flatMap((name) => ['--set', `rpc.tls.${name}=/nowhere/${name}.pem`])
     const { code, stderr } = await runCli(['start', '--data', newPath(), ...ANY_PORTS, ...set])
-    expect(stderr).toMatch(/^flockmq: Cannot read rpc\.tls\.cert "\/nowhere\/cert\.pem": ENOENT[^\n]*\n$/)
+    expect(stderr).toMatch(/^flockmq: rpc\.tls\.cert: cannot read "\/nowhere\/cert\.pem": ENOENT[^\n]*\n$/)
     expect(code).toBe(1)
   })
 
