@@ -16,6 +16,8 @@ import { SECRETS, textOf } from './examples.ts'
 const PATH = `${process.env.PATH}:/usr/sbin`
 const hasHaproxy = spawnSync('haproxy', ['-v'], { env: { ...process.env, PATH } }).status === 0
 
+const USE_ANOTHER_SERVER = 0x9c
+
 interface Node {
   name: string
   cli: CliProcess
@@ -66,6 +68,32 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
       await clients[1]!.publishAsync('a/b', 'hello', { qos: 1 })
       return arrived === 'hello' ? true : null
     })
+    await Promise.all(clients.map((each) => each.endAsync(true)))
+  })
+
+  test('a drained node gets no new clients, and disconnects its own at the given rate', {
+    timeout: 60_000,
+  }, async () => {
+    const clients = await Promise.all(Array.from({ length: 36 }, (_, i) => client(behind.port, `127.0.4.${i + 1}`)))
+    const counts = await until(async () => {
+      const each = await Promise.all(behind.nodes.map(connectionsOf))
+      return each.reduce((sum, count) => sum + count) === clients.length ? each : null
+    })
+    const count = Math.max(...counts)
+    const node = behind.nodes[counts.indexOf(count)]!
+    const reasonCodes: number[] = []
+    for (const each of clients) each.on('disconnect', ({ reasonCode }) => reasonCodes.push(reasonCode!))
+
+    // At least 12 clients at 3 a second outlast the two failed checks after which haproxy marks a server down.
+    const api = ['--api', `http://127.0.0.1:${node.ports.api}`]
+    const drained = runCli(['drain', '--rate', '3', ...api], { env: SECRETS })
+    await until(async () => ((await stateOf(behind.socket, node.name)) === 'NOLB' ? true : null))
+    expect(await drained).toMatchObject({ code: 0 })
+    await until(() => (clients.every((each) => each.connected) ? true : null))
+    expect(reasonCodes).toEqual(Array(count).fill(USE_ANOTHER_SERVER))
+
+    expect(await runCli(['drain', '--cancel', ...api], { env: SECRETS })).toMatchObject({ code: 0 })
+    await until(async () => ((await stateOf(behind.socket, node.name)) === 'UP' ? true : null))
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 
@@ -147,7 +175,7 @@ async function startHaproxy(given: {
   return child
 }
 
-/** `UP` or `DOWN`, as haproxy sees the node; null: haproxy does not answer yet. */
+/** `UP`, `NOLB` (no new clients) or `DOWN`, as haproxy sees the node; null: haproxy does not answer yet. */
 async function stateOf(socket: string, server: string): Promise<string | null> {
   const asked = connect(socket)
   asked.end('show stat\n')
@@ -160,10 +188,17 @@ async function client(port: number, localAddress: string): Promise<MqttClient> {
   const made = new MqttClient(() => connect({ host: '127.0.0.1', port, localAddress }), {
     ...{ protocolVersion: 5, username: 'alice', password: 'secret', clientId: `from-${localAddress}` },
     reconnectPeriod: 100,
+    reconnectOnConnackError: true,
   })
   made.on('error', () => {})
   await new Promise<void>((resolve) => made.once('connect', () => resolve()))
   return made
+}
+
+async function connectionsOf({ ports }: Node): Promise<number> {
+  const headers = { authorization: `Bearer ${SECRETS.FLOCKMQ_API_TOKEN}` }
+  const status = await (await fetch(`http://127.0.0.1:${ports.api}/api/v1/status`, { headers })).json()
+  return (status as { connections: number }).connections
 }
 
 /** Connections that the nodes took until now. */

@@ -1,0 +1,60 @@
+import { expect, test } from 'vitest'
+import type { Health } from '../../../src/base/health.ts'
+import type { RangeList } from '../../../src/node/ranges/views.ts'
+import { runCli } from '../../node/run-cli.ts'
+import { eventually, type NodeProcess, using } from './fleet.ts'
+
+const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>
+const tolerated = (node: NodeProcess) => node.metric('flockmq_cluster_tolerated_node_failures')
+
+test('two of five nodes crash: the others stay in the balancer, and no command destroys the range', async () => {
+  await using(async (fleet) => {
+    const nodes = await fleet.star(5, ['--set', 'store.engine=auto'])
+    await fleet.whole()
+    const [first] = nodes as [NodeProcess]
+    expect(await first.run('balancers', 'off', 'range-spread')).toMatchObject({ code: 0 })
+    const votersOf = async (service: string) => {
+      const { ranges } = (await first.get(`/api/v1/ranges?service=${service}`)) as RangeList
+      const voters = ranges[0]!.replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok')
+      return nodes.filter(({ name }) => voters.some(({ node }) => node === name))
+    }
+    await eventually(
+      async () => (await votersOf('cluster')).length === 5 && (await tolerated(first)) === 1,
+      'the default replicas',
+    )
+    expect((await first.run('status')).stdout).toContain(
+      'tolerates  1 node failure, limited by dist-1, inbox-1, retain-1',
+    )
+
+    const [survivor, ...down] = (await votersOf('retain')) as [NodeProcess, NodeProcess, NodeProcess]
+    const names = down.map(({ name }) => name).join(', ')
+    await Promise.all(down.map((node) => node.kill()))
+    // Gossip has not declared them dead yet.
+    const refusals = await Promise.all(down.map(({ name }) => survivor.run('decommission', name, '--yes')))
+    for (const { code, stderr } of refusals) {
+      expect(code).toBe(1)
+      expect(stderr).toMatch(/Cannot decommission n\d: .*range "retain-1"/)
+      expect(stderr).toContain(`Restarting the nodes that are down (${names})`)
+    }
+
+    const message = `Range retain-1 has no quorum: 1 of 3 voters reachable (down: ${names})`
+    for (const node of nodes.filter(({ up }) => up)) {
+      await eventually(async () => (await healthOf(node)).reasons.some((reason) => reason.message === message), message)
+      expect(await healthOf(node)).toMatchObject({ ready: true, degraded: true })
+      expect(await node.metric('flockmq_node_degraded')).toBe(1)
+    }
+    const status = await survivor.run('status', '--json')
+    expect(status.code).toBe(0)
+    expect(JSON.parse(status.stdout)).toMatchObject({ degraded: true, details: { tolerance: { nodeFailures: 0 } } })
+
+    // Three of the meta range's five voters are still running, so recovering it from a crashed node would fork it.
+    const recover = (...args: string[]) => runCli(['recover', down[0]!.data, '--range', 'cluster-1', ...args])
+    const refused = await recover('--yes')
+    expect(refused).toMatchObject({ code: 1, stdout: expect.stringContaining('CANNOT: it has a quorum') })
+    expect(await recover('--force')).toMatchObject({ code: 0, stdout: expect.stringContaining('would be recovered') })
+
+    down[0]!.args = ['--seed', survivor.address, '--set', 'store.engine=auto']
+    await down[0]!.start()
+    await eventually(async () => !JSON.stringify(await healthOf(survivor)).includes('retain-1'), 'the range heals')
+  })
+}, 120_000)
