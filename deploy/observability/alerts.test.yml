@@ -7,6 +7,10 @@ tests:
     input_series:
       - { series: 'up{job="flockmq", instance="a"}', values: 1x120 }
       - { series: 'flockmq_node_ready{instance="a"}', values: 1x120 }
+      - { series: 'flockmq_node_degraded{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_cluster_ranges_without_quorum{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_cluster_tolerated_node_failures{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_cluster_hosts{instance="a", state="dead"}', values: 0x120 }
       - { series: 'flockmq_cluster_hosts{instance="a", state="alive"}', values: 2x120 }
       - { series: 'flockmq_cluster_hosts{instance="b", state="alive"}', values: 2x120 }
       - { series: 'flockmq_event_loop_delay_seconds{instance="a", quantile="0.99"}', values: 0.02x120 }
@@ -39,6 +43,10 @@ tests:
     input_series:
       - { series: 'up{job="flockmq", instance="a"}', values: 0x120 }
       - { series: 'flockmq_node_ready{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_node_degraded{instance="a"}', values: 1x120 }
+      - { series: 'flockmq_cluster_ranges_without_quorum{instance="a"}', values: 1x120 }
+      - { series: 'flockmq_cluster_tolerated_node_failures{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_cluster_hosts{instance="a", state="dead"}', values: 1x120 }
       - { series: 'flockmq_cluster_hosts{instance="a", state="alive"}', values: 2x120 }
       - { series: 'flockmq_cluster_hosts{instance="b", state="alive"}', values: 1x120 }
       - { series: 'flockmq_event_loop_delay_seconds{instance="a", quantile="0.99"}', values: 0.5x120 }
@@ -71,6 +79,9 @@ tests:
         exp_samples:
           - { labels: '{alertname="FlockmqNodeDown"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeNotReady"}', value: 1 }
+          - { labels: '{alertname="FlockmqNodeDegraded"}', value: 1 }
+          - { labels: '{alertname="FlockmqQuorumLost"}', value: 1 }
+          - { labels: '{alertname="FlockmqNoFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqClusterSplit"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectionsShed"}', value: 1 }

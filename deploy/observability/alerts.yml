@@ -17,6 +17,28 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is up and cannot serve'
           do: GET /readyz there says which part is not ready, and why.
+      - alert: FlockmqNodeDegraded
+        expr: flockmq_node_degraded == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is impaired, and no other node would serve its clients better'
+          do: Run `flockmq status` on it. The reasons name the disk, the links, or the range and the nodes that it lacks.
+      - alert: FlockmqQuorumLost
+        expr: min(flockmq_cluster_ranges_without_quorum) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Ranges without a quorum: {{ $value }}'
+          do: Restart the nodes that `flockmq status` names, with their data directories. Do not decommission them.
+      - alert: FlockmqNoFailureTolerated
+        # Clusters of one or two nodes never tolerate a failure.
+        expr: max(flockmq_cluster_tolerated_node_failures) == 0 and on () max(sum by (instance) (flockmq_cluster_hosts{state!="left"})) >= 3
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: One more node failure can take a range down
+          do: '`flockmq status` names the ranges. Bring back the missing node before you stop another one.'
       - alert: FlockmqClusterSplit
         expr: max(flockmq_cluster_hosts{state="alive"}) != min(flockmq_cluster_hosts{state="alive"})
         for: 2m

@@ -57,6 +57,8 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
     middleOf: async () => Uint8Array.of(8),
     needsCopy: (_range, store) => store === needs,
     hold: () => {},
+    unreachable: async () => ['down'],
+    isLeaving: (node) => node === 'leaving',
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
   return { byHand, did, asked: (question: Question) => answerer!(question) }
@@ -128,4 +130,13 @@ test('nobody leads; somebody else leads by now; a question that is not understoo
   for (const act of [null, {}, { type: 'transfer' }, { type: 'move', to: 'A' }, { type: 'split' }]) {
     expect(() => asked({ ask: 'act', range: 'dist-1', act })).toThrow('This version knows no such act')
   }
+})
+
+test.each([
+  ['down', 'the node does not respond'],
+  ['leaving', 'the node is being decommissioned'],
+])('a replica is not moved to a node that is %s', async (to, reason) => {
+  const { byHand, did } = world()
+  await expect(byHand.act('dist-1', { type: 'move', from: B, to: to as HostId })).rejects.toThrow(reason)
+  expect(did).toEqual([])
 })
