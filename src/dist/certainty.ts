@@ -56,12 +56,15 @@ export class Certainty {
   #waitingBytes = 0
   /** Reasons why nothing is sure, whatever the leases say. */
   #doubts = 0
+  /** True until this node has held leases for the first time, or has waited for them in vain. */
+  #starting = true
   #scheduled = false
   #stopLook: (() => void) | null = null
 
   constructor(options: CertaintyOptions) {
     this.#options = options
     options.leases.onChange(() => {
+      this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
       this.#forget()
       if (this.#waiting.length > 0) this.#schedule()
     })
@@ -75,6 +78,11 @@ export class Certainty {
   isSure(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
     return nowMs < this.#untilMs || (!this.#waitingOf.has(tenant) && this.#holds(tenant, nowMs))
+  }
+
+  isStarting(tenant: TenantId): boolean {
+    this.#starting &&= !this.isSure(tenant)
+    return this.#starting
   }
 
   /** Nothing is sure until the function that it gives is called. */
@@ -108,9 +116,13 @@ export class Certainty {
     return this.#look(tenant, nowMs)
   }
 
-  #look(tenant: TenantId, nowMs: number): boolean {
+  #held(nowMs: number): LeasedSpan[] {
     const { leases, isLoaded } = this.#options
-    const held = leases.spans().filter(({ untilMs, range }) => untilMs > nowMs && isLoaded(range))
+    return leases.spans().filter(({ untilMs, range }) => untilMs > nowMs && isLoaded(range))
+  }
+
+  #look(tenant: TenantId, nowMs: number): boolean {
+    const held = this.#held(nowMs)
     const all = untilOf(held, FIRST_KEY, LAST_KEY)
     if (all !== null && this.#waiting.length === 0) {
       this.#untilMs = all
@@ -160,6 +172,7 @@ export class Certainty {
     if (others === 0) this.#waitingOf.delete(tenant)
     else this.#waitingOf.set(tenant, others)
     if (!sure) this.refused++
+    this.#starting = false
     done(sure ? null : refusal(tenant, `there was none for ${WAIT_MS} ms`))
   }
 }

@@ -75,6 +75,10 @@ export class DistClient implements Dist {
     return this.#certainty === null || this.#certainty.isSure(tenant)
   }
 
+  isStarting(tenant: TenantId): boolean {
+    return this.#certainty?.isStarting(tenant) ?? false
+  }
+
   whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
     if (this.#certainty === null) done(null)
     else this.#certainty.whenSure(tenant, bytes, done)

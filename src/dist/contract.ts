@@ -30,6 +30,11 @@ export interface Dist {
    * that is too much it is refused at once.
    */
   whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
+  /**
+   * True from the start of this node until {@link isSure} first holds, or {@link whenSure} first times out. The route table may
+   * be empty or old during that time, so QoS 0 publishes wait too.
+   */
+  isStarting?(tenant: TenantId): boolean
   /** Ends the life of cached entries that `filter` matches: the caller's own table for that filter changed. */
   touch(tenant: TenantId, filter: string): void
   /** What the caller keeps in the `derived` of an entry takes about so many bytes more: they count for the cache. */

@@ -44,6 +44,21 @@ test('a QoS 1 message does not overtake the QoS 0 message that its publisher sen
   expect(subscriber.got).toEqual(sent)
 })
 
+test('a QoS 0 message that a starting node accepts reaches the existing subscribers', async () => {
+  const it = await cluster(8)
+  const [a, restarts] = it.machines as Three
+  await it.stop(restarts)
+  const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...KEPT })
+  it.start(restarts)
+  const publisher = new Caller(it, restarts)
+  void publisher.connect('pub')
+  for (const payload of numbers(3)) {
+    publisher.send({ cmd: 'publish', topic: 't', payload, qos: 0, retain: false, dup: false })
+  }
+  await until(it, () => subscriber.got.length === 3, 10_000)
+  expect(subscriber.got).toEqual(numbers(3))
+})
+
 test('a stalled node with clean subscribers delays one PUBACK, not all', async () => {
   const it = await cluster(3)
   const [a, b] = it.machines as Three

@@ -133,6 +133,10 @@ export class Intake {
       const allowed = this.#gate.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#unsure(slot, allowed)
     }
+    // Checked only for a topic that has not been routed yet, which keeps it off the hot path.
+    if (slot.entry.derived === null && view.qos === 0 && this.#front.dist.isStarting?.(this.#connection.tenant)) {
+      return this.#awaitFirstRoutes(slot)
+    }
     if (view.qos === 0 && !view.retain) this.#publishQos0(slot, version)
     else this.#publish(slot)
   }
@@ -501,6 +505,19 @@ export class Intake {
   /** An MQTT 5 client that exceeds a quota may continue with messages that fit. */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#connection.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
+  }
+
+  /** Holds a QoS 0 message until this node has loaded the routes. If that times out, it goes to the routes that are known. */
+  #awaitFirstRoutes(slot: TopicSlot): void {
+    this.endRun()
+    this.#count()
+    this.#fill(slot)
+    const message = publication.message()
+    this.#connection.block()
+    this.#front.dist.whenSure(this.#connection.tenant, message.payload.length, () => {
+      this.#connection.control.publishLate(message, 0, false, false)
+      this.#connection.unblock()
+    })
   }
 
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
