@@ -88,6 +88,20 @@ test('a resumed session may repeat its PUBREC while the broker repeats its PUBRE
   await expectStillOpen(second)
 })
 
+test('a resumed session may send a late PUBACK for a group packet id that a QoS 2 message has now', async () => {
+  const harness = await new Harness().start()
+  await harness.subscriber('$share/g/a', 2, PERSISTENT)
+  const client = await harness.connect(PERSISTENT)
+  await harness.settle()
+  push(harness, 's g', { packetId: 0, qos: 2 })
+  const { packetId } = await client.expect('publish')
+  client.ack('puback', packetId)
+  client.ack('pubrec', packetId)
+  await client.expect('pubrel')
+  client.ack('puback', packetId)
+  expect(await client.expectDisconnect()).toBe(REASON.PROTOCOL_ERROR)
+})
+
 describe('the first byte of a packet', () => {
   test.each([
     ['reserved type 0', [0x00], REASON.MALFORMED_PACKET],

@@ -132,10 +132,12 @@ test('a published message comes to clients with all that was given, and to reade
 test('what no client may publish is refused, with the reason that it would get', async () => {
   const desk = await new Desk({
     ...{ maximumQos: 1, retainEnabled: false, packetBytesMax: 1024, topicLevelsMax: 3 },
+    rejectControlCharacters: true,
   }).start()
   const refusals: [object, RegExp][] = [
     [{ topic: 'a/#' }, /"a\/#": topic name invalid/],
     [{ topic: 'a/b/c/d' }, /topic name invalid/],
+    [{ topic: 'a\u009b' }, /topic name invalid; the topic contains a control character/],
     [{ topic: '$SYS/broker/uptime' }, /not authorized; the broker alone publishes there/],
     [{ topic: 'a', qos: 2 }, /qos not supported; the tenant's highest is 1/],
     [{ topic: 'a', retain: true }, /retain not supported/],
