@@ -10,5 +10,6 @@ export {
   type Metadata,
   PAYLOAD_BYTES_MAX,
   PAYLOAD_DATAGRAM_BYTES,
+  shownState,
 } from './core/index.ts'
 export { UnderlayHost } from './underlay-host.ts'

@@ -31,7 +31,7 @@ export interface NodeStatus {
   connections: number
   /** Absent: an older version tells none. */
   tags?: readonly string[]
-  cluster: { name: string; id: string | null; members: number; alive: number }
+  cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
   listeners: ListenerInfo[]
   health: Health
   /** Absent from nodes of an older release. */
@@ -83,8 +83,9 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   const { cluster, tolerance, listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
   if (cluster !== undefined) {
-    const { name, id, members, alive } = cluster
-    lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${members} members, ${alive} alive`)
+    const { name, id, members, alive, stopped = 0 } = cluster
+    const counts = `${members} members, ${alive} alive${stopped > 0 ? `, ${stopped} stopped` : ''}`
+    lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)

@@ -1,3 +1,4 @@
+import { shownState } from '../../cluster/underlay/core/host.ts'
 import { ID_LETTERS, membersNamed } from '../cluster/named.ts'
 import type { Member, MemberList } from '../cluster/roster.ts'
 import { askNode } from './ask.ts'
@@ -34,13 +35,13 @@ export async function showMember(node: string, flags: ShowFlags): Promise<number
 
 /** @param nowMs wall clock, ms since 1970 */
 export function formatMember({ status, ...member }: MemberStatus, nowMs: number): string {
-  const { name, id, state, since, zone, roles, version } = member
+  const { name, id, since, zone, roles, version } = member
   const { tags = [] } = status
   const place = [`for ${roles.join(', ')}`]
   if (zone !== null) place.push(`in zone ${zone}`)
   if (tags.length > 0) place.push(`with tags ${tags.join(', ')}`)
   const lines = [
-    `${name} (${id}) is ${state} since ${formatAge(nowMs - Date.parse(since))}`,
+    `${name} (${id}) is ${shownState(member)} since ${formatAge(nowMs - Date.parse(since))}`,
     `  runs       flockmq ${version}, ${place.join(', ')}`,
     `  serves     ${status.connections} connections`,
   ]
@@ -58,10 +59,10 @@ export function formatMembers({ cluster, members }: MemberList, nowMs: number): 
 }
 
 function row(member: Member, nowMs: number): string[] {
-  const { name, id, state, since, address, rpc, version, zone, roles, incarnation, self } = member
+  const { name, id, since, address, rpc, version, zone, roles, incarnation, self } = member
   const age = formatAge(nowMs - Date.parse(since))
   return [
-    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_LETTERS), state, age, address, rpc ?? '-'],
+    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_LETTERS), shownState(member), age, address, rpc ?? '-'],
     ...[version, zone ?? '-', roles.join(','), String(incarnation)],
   ]
 }

@@ -22,9 +22,9 @@ export function formatStores({ stores: found }: StoreList): string {
   return formatTable([['NODE', 'ZONE', 'STATE', ...FIGURES], ...rows], new Set(FIGURES))
 }
 
-function stateOf({ alive, full, draining, decommissioning }: StoreInfo): string {
+function stateOf({ alive, stopped, full, draining, decommissioning }: StoreInfo): string {
   const states = [
-    ...(alive ? [] : ['dead']),
+    ...(alive ? [] : [stopped ? 'stopped' : 'dead']),
     ...(full ? ['full'] : []),
     ...(draining ? ['draining'] : []),
     ...(decommissioning ? ['decommissioning'] : []),

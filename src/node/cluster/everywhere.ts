@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
+import { shownState } from '../../cluster/underlay/index.ts'
 import type { Control, Question } from './control.ts'
 import type { Member } from './roster.ts'
 
@@ -55,7 +56,7 @@ export class Everywhere {
     await Promise.all(
       asked.map(async (node) => {
         try {
-          if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', 'it is dead')
+          if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', `it is ${shownState(node)}`)
           found.answers.push({ node, answer: (await this.#control.ask(node.id, question, deadlineMs)) as Answer })
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error

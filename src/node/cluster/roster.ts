@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { HostId } from '../../base/ids.ts'
-import type { HostRecord, HostState, UnderlayHost } from '../../cluster/underlay/index.ts'
+import type { HostRecord, HostState, HostView, UnderlayHost } from '../../cluster/underlay/index.ts'
 import { identityOf, rpcAddressOf } from './identity.ts'
 
 /** A node of the cluster, as this one sees it. */
@@ -12,6 +12,8 @@ export interface Member {
   /** Null: it tells none. */
   rpc: string | null
   state: HostState
+  /** True if the state is `dead` because the node was stopped cleanly. Absent in the answer of an older release. */
+  stopped?: boolean
   /** Since when it has been in this state, as this node heard: ISO 8601. */
   since: string
   version: string
@@ -61,11 +63,17 @@ export class Roster {
   }
 }
 
-function memberOf(host: HostRecord, state: HostState, sinceMs: number, self: boolean): Member {
+function memberOf(
+  host: HostRecord & Pick<HostView, 'stopped'>,
+  state: HostState,
+  sinceMs: number,
+  self: boolean,
+): Member {
   const { name, version, zone, roles } = identityOf(host)
   const { id, address, incarnation } = host
   const since = new Date(sinceMs).toISOString()
-  return { name, id, address, rpc: rpcAddressOf(host), state, since, version, zone, roles, incarnation, self }
+  const stopped = state === 'dead' && host.stopped === true
+  return { name, id, address, rpc: rpcAddressOf(host), state, stopped, since, version, zone, roles, incarnation, self }
 }
 
 function compare(a: string, b: string): number {

@@ -9,6 +9,7 @@ const member: Schema = {
     name: { type: 'string' },
     id: { type: 'string' },
     state: { enum: ['alive', 'suspect', 'dead', 'left'] },
+    stopped: { type: 'boolean', description: 'the node was stopped cleanly and has not failed; its state is `dead`' },
     since: { type: 'string', format: 'date-time' },
     version: { type: 'string', description: 'of the program; behind a +, which build of it' },
     zone: { type: ['string', 'null'] },

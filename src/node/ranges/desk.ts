@@ -59,7 +59,8 @@ export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, 
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.store.led('cluster').length > 0,
   })
-  const stores = () => storesOf(ranges.keeper.landscape(null), (store) => names.of(store))
+  const isStopped = (store: string) => cluster.roster.list().members.some(({ id, stopped }) => id === store && stopped)
+  const stores = () => storesOf(ranges.keeper.landscape(null), (store) => names.of(store), isStopped)
   const gates = new Gates({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
   return { gather, steering, byHand, departure, gates, names, stores }
 }

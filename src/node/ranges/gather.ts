@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
+import { shownState } from '../../cluster/underlay/index.ts'
 import { explain, type Landscape, type Rules } from '../../kv/balance/index.ts'
 import type { RangeStats } from '../../kv/store/figures.ts'
 import type { Control, Question } from '../cluster/control.ts'
@@ -84,7 +85,7 @@ export class Gather {
     const { id, state, self } = member
     const name = this.#options.names.of(id)
     const told = (error: string | null): AskedNode => ({ name, id, state, error })
-    if (state === 'dead') return told('it is dead')
+    if (state === 'dead') return told(`it is ${shownState(member)}`)
     try {
       const page = self ? pageOf(this.#options.ranges(), query) : await this.#askOther(id, query)
       pages.set(id, page)

@@ -7,6 +7,8 @@ export interface StoreInfo {
   /** Null: it tells none. */
   zone: string | null
   alive: boolean
+  /** Set if it is not alive because its node was stopped cleanly. */
+  stopped?: true
   /** It has too little space to go on: it takes only what frees some. */
   full: boolean
   /** Gives its leaders to others, keeps its replicas. */
@@ -27,12 +29,17 @@ export interface StoreList {
 }
 
 /** By the names of their nodes. */
-export function storesOf({ stores, ranges }: Landscape, nameOf: (store: string) => string): StoreInfo[] {
+export function storesOf(
+  { stores, ranges }: Landscape,
+  nameOf: (store: string) => string,
+  isStopped: (store: string) => boolean = () => false,
+): StoreInfo[] {
   const infos = new Map<string, StoreInfo>()
   for (const { id, zone, alive, full, draining, decommissioning, freeBytes } of stores) {
     infos.set(id, {
       ...{ node: nameOf(id), id, zone: zone === '' ? null : zone, alive, full, draining, decommissioning },
       ...{ freeBytes: freeBytes === 0 && !full ? null : freeBytes, sizeBytes: 0, replicas: 0, leaders: 0 },
+      ...(!alive && isStopped(id) && { stopped: true }),
     })
   }
   for (const { descriptor, leaderStore, sizeBytes } of ranges) {

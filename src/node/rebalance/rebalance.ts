@@ -155,12 +155,18 @@ export class Rebalance {
     return { serving, told, loads }
   }
 
-  async #ask({ id, name, state, self }: Member): Promise<Told | (Omit<Told, 'connections'> & { connections: null })> {
+  async #ask({
+    id,
+    name,
+    state,
+    stopped,
+    self,
+  }: Member): Promise<Told | (Omit<Told, 'connections'> & { connections: null })> {
     const silent = (unready: string) => {
       return { connections: null, reference: null, unready, moving: NOTHING_MOVES } as const
     }
     if (self) return this.#told()
-    if (state === 'dead') return silent('it is dead')
+    if (state === 'dead') return silent(stopped ? 'it is stopped' : 'it is dead')
     try {
       const told = await this.#options.control.ask(id, { ask: ASK_LOAD })
       return isTold(told) ? told : silent('its answer is not understood')

@@ -38,6 +38,7 @@ export class UnderlayCounters {
   /** Hosts that became suspect, dead, left in our view; what we refuted of ourselves. */
   suspected = 0
   died = 0
+  stopped = 0
   left = 0
   refutations = 0
   /** Steps that came late, and by how much in all. */

@@ -16,6 +16,11 @@ export const INCARNATION_MAX = 2 ** 47
 
 export type HostState = 'alive' | 'suspect' | 'dead' | 'left'
 
+/** The state for operators. The protocol treats a cleanly stopped host as dead, but it has not failed. */
+export function shownState({ state, stopped }: { state: HostState; stopped?: boolean }): HostState | 'stopped' {
+  return state === 'dead' && stopped === true ? 'stopped' : state
+}
+
 /** What a host last said of itself. Only the host makes these, each with an incarnation of its own. */
 export interface HostRecord {
   readonly id: HostId
@@ -31,6 +36,8 @@ export interface HostView extends HostRecord {
   readonly state: HostState
   /** Of the state: equal to the record's or, after a change that was not seen, above it. */
   readonly stateIncarnation: number
+  /** Set if the state is `dead` because the host announced a clean stop, not because it failed. */
+  readonly stopped?: true
 }
 
 /**

@@ -12,6 +12,8 @@ export interface Member {
   state: HostState
   /** Of the state; never below the record's. */
   incarnation: number
+  /** The host itself announced the state `dead`, at this incarnation. */
+  stopped: boolean
   /** When the state began. */
   sinceMs: number
   /** Only while suspect. */
@@ -120,12 +122,19 @@ export class MemberTable {
   /** Somebody holds it for dead, or the host itself says that it pauses (`by` itself). */
   dead(id: HostId, incarnation: number, by: HostId, now: number): boolean {
     const member = this.#members.get(id)
-    if (member === undefined || !overrides({ incarnation, state: 'dead' }, member)) return false
+    if (member === undefined) return false
+    if (!overrides({ incarnation, state: 'dead' }, member)) {
+      // The announcement of a stop can arrive after the state itself.
+      if (by === id && member.state === 'dead' && member.incarnation === incarnation) member.stopped = true
+      return false
+    }
     const wasDead = member.state === 'dead'
     this.#enter(member, 'dead', incarnation, now)
+    member.stopped = by === id
     this.#context.gossip.put({ type: 'dead', id, incarnation, by })
     if (wasDead) return true
-    this.#context.counters.died++
+    if (member.stopped) this.#context.counters.stopped++
+    else this.#context.counters.died++
     this.#context.outbox.events.push({ type: 'dead', host: viewOf(member), by })
     return true
   }
@@ -183,6 +192,7 @@ export class MemberTable {
       record,
       state: 'alive',
       incarnation: record.incarnation,
+      stopped: false,
       sinceMs: now,
       suspicion: null,
       reprobeAtMs: Number.POSITIVE_INFINITY,
@@ -215,6 +225,7 @@ export class MemberTable {
     if (member.state !== state) member.sinceMs = now
     member.state = state
     member.incarnation = incarnation
+    member.stopped = false
     member.suspicion = null
     this.suspects.delete(member)
     this.away.delete(member)
@@ -240,5 +251,6 @@ export function isHere(member: Member): boolean {
 
 export function viewOf(member: Member): HostView {
   const { id, incarnation, life, address, metadata } = member.record
-  return { id, incarnation, life, address, metadata, state: member.state, stateIncarnation: member.incarnation }
+  const view = { id, incarnation, life, address, metadata, state: member.state, stateIncarnation: member.incarnation }
+  return member.stopped ? { ...view, stopped: true } : view
 }

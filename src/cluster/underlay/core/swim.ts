@@ -287,6 +287,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
+      // A state message cannot say why a host is dead, so its own announcement is repeated.
+      if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
   }
@@ -404,7 +406,7 @@ export class Swim {
     if (news && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.askOurselves(id)
     // Who still waits for confirmations missed the end of it.
     if (member.state === 'dead' && overrides(member, { incarnation, state: 'suspect' })) {
-      return { type: 'dead', id, incarnation: member.incarnation, by: this.own.id }
+      return { type: 'dead', id, incarnation: member.incarnation, by: member.stopped ? id : this.own.id }
     }
     return null
   }

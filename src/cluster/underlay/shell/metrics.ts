@@ -1,8 +1,8 @@
 import type { MetricSink } from '../../../base/metrics.ts'
-import type { HostState, Underlay } from '../core/index.ts'
+import { shownState, type Underlay } from '../core/index.ts'
 import type { ShellCounters } from './counters.ts'
 
-const STATES: readonly HostState[] = ['alive', 'suspect', 'dead', 'left']
+const STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
 
 /** Gives all figures of the underlay. */
 export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: MetricSink): void {
@@ -13,7 +13,7 @@ export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: Metr
 
 function collectHosts(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  const states = core.members().map(({ state }) => state)
+  const states = core.members().map(shownState)
   for (const state of STATES) {
     // This host is alive to itself.
     const count = states.filter((other) => other === state).length + (state === 'alive' ? 1 : 0)
@@ -29,6 +29,7 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
   for (const [state, value] of [
     ['suspect', counters.suspected],
     ['dead', counters.died],
+    ['stopped', counters.stopped],
     ['left', counters.left],
   ] as const) {
     sink.counter('flockmq_cluster_state_changes_total', 'Hosts that entered this state.', value, { state })

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { UnderlayNotice } from '../contract.ts'
-import type { HostView } from '../core/index.ts'
+import { type HostView, shownState } from '../core/index.ts'
 
 /** A stall shorter than this is told to who debugs, in ms. */
 const STALL_WORTH_MS = 1_000
@@ -28,11 +28,12 @@ export class Narrator {
       case 'joined':
         return this.#host('info', notice.host, 'is a member')
       case 'alive':
-        return this.#host('info', notice.host, `is alive again, after it was ${notice.previous.state}`)
+        return this.#host('info', notice.host, `is alive again, after it was ${shownState(notice.previous)}`)
       case 'suspect':
         return this.#host('info', notice.host, `does not answer, says ${notice.by}: it has some seconds to refute that`)
       case 'dead':
-        if (notice.by === notice.host.id) return this.#host('info', notice.host, 'pauses: it is expected back')
+        if (notice.by === notice.host.id)
+          return this.#host('info', notice.host, 'pauses: it is expected back (stopped cleanly)')
         return this.#host('warn', notice.host, 'is dead: it answers nobody. It is asked again for 24 hours')
       case 'left':
         return this.#host('info', notice.host, 'left the cluster for ever')
@@ -60,7 +61,8 @@ export class Narrator {
   }
 
   #host(level: 'info' | 'warn', host: HostView, what: string): void {
-    const { id, address, state, incarnation } = host
+    const { id, address, incarnation } = host
+    const state = shownState(host)
     this.#log[level]({ host: id, address, state, incarnation }, `Host ${id} at ${address} ${what}`)
   }
 
