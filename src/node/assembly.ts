@@ -6,6 +6,7 @@ import { MqttServer } from '../mqtt/index.ts'
 import type { startPlugins } from '../plugin/host.ts'
 import { brokerAccess } from './broker-access.ts'
 import { recordAddresses } from './cluster/address-book.ts'
+import { waitForAdmission } from './cluster/admission.ts'
 import { ClusterNode, endWithoutCluster } from './cluster/cluster-node.ts'
 import { clusterRoutes } from './cluster/routes.ts'
 import type { Config } from './config/index.ts'
@@ -154,7 +155,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     cluster.announce(true)
     await ranges.drain(DRAIN_MS_MAX)
   })
-  return { listeners, health, metrics, left, stop }
+  return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
 }
 
 /** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */

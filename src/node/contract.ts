@@ -15,6 +15,8 @@ export interface NodeContext {
   /** Absolute path of the data folder, which this process holds alone. */
   dataPath: string
   version: string
+  /** Ends the process with one error line, because the node must not run. Absent: the error is logged and the process exits. */
+  refuse?: (error: Error) => void
 }
 
 /** The same for a node that serves. */
@@ -29,6 +31,11 @@ export interface RunningNode {
   health(): Health
   /** All figures of this node, as /metrics shows them. */
   metrics: MetricSource[]
+  /**
+   * Resolves when the cluster has accepted this node, or cannot decide in a few seconds. Until then the node may still be
+   * refused, so it must not be announced as ready.
+   */
+  admitted(): Promise<void>
   /** Resolves when this node was decommissioned: it is to be stopped, and never started again. */
   left: Promise<void>
   /** Closes everything in order. Called once; the caller bounds it in time. */

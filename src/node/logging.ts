@@ -37,10 +37,17 @@ export function formatPretty(record: Record<string, unknown>): string {
   const { time, level, msg, err, ...fields } = record
   const stamp = new Date(time as number).toISOString().replace('T', ' ').replace('Z', '')
   const pairs = Object.entries(fields).map(([name, value]) => ` ${name}=${formatField(value)}`)
-  const { message, stack, code } = (err ?? {}) as { message?: string; stack?: string; code?: string }
+  const { type, message, stack, code } = (err ?? {}) as {
+    type?: string
+    message?: string
+    stack?: string
+    code?: string
+  }
   const error =
     message === undefined ? '' : ` error=${formatField(message)}${code === undefined ? '' : ` code=${code}`}`
-  const trace = level === 'error' && stack !== undefined ? `\n${formatStack(stack, message ?? '')}` : ''
+  // A BrokerError is an expected failure, and its stack tells an operator nothing.
+  const trace =
+    level === 'error' && stack !== undefined && type !== 'BrokerError' ? `\n${formatStack(stack, message ?? '')}` : ''
   const line = `${stamp} ${String(level).toUpperCase().padEnd(5)} ${msg}${pairs.join('')}${error}`
   return `${escapeText(line)}${trace}\n`
 }

@@ -20,9 +20,10 @@ import {
   type SwimOptions,
   Underlay,
 } from './core/index.ts'
-import { isLoopback } from './shell/addresses.ts'
+import { type Endpoint, isLoopback } from './shell/addresses.ts'
 import { checkExposure, checkOptions, checkSecrets, checkState } from './shell/check-options.ts'
 import { ShellCounters } from './shell/counters.ts'
+import { findDuplicate } from './shell/duplicate-check.ts'
 import { Envelope, SEAL_BYTES } from './shell/envelope.ts'
 import { LagMeter } from './shell/lag-meter.ts'
 import { collectUnderlay } from './shell/metrics.ts'
@@ -89,6 +90,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     checkExposure(ip, this.#options)
     const saved = checkState(this.#state.read(), this.#options)
     const envelope = await Envelope.derive(this.#options.secrets)
+    await this.#refuseDuplicate(saved, seeds, ip, envelope)
     const incarnation = saved.incarnation + 1
     this.#save({ ...saved, incarnation }, true)
     const metadata = (await prepare?.(incarnation)) ?? this.#options.metadata
@@ -202,6 +204,36 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
 
   collect(sink: MetricSink): void {
     if (this.#running !== null) collectUnderlay(this.#running.core, this.#counters, sink)
+  }
+
+  /** Throws if this data directory is a copy of one that a running member uses. */
+  async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, envelope: Envelope): Promise<void> {
+    if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
+    const { clusterName, hostId, clock, random, port } = this.#options
+    const sockets = await bindSockets(ip, port)
+    const whereabouts = new Whereabouts(this.#options, seeds, sockets)
+    // A name server may be slow, so the seeds are only looked up if no peer is known.
+    const [ownAddress, contacts] = await Promise.all([
+      whereabouts.first(),
+      saved.peers.length > 0 ? saved.peers : whereabouts.seedsSoon(),
+    ]).catch((error) => {
+      sockets.udp.close()
+      sockets.tcp.close()
+      throw error
+    })
+    const address = await findDuplicate({
+      clusterName,
+      clusterId: saved.cluster.id,
+      hostId,
+      life: 1 + random.below(4_096),
+      ownAddress,
+      contacts,
+      sockets,
+      envelope,
+      counters: this.#counters,
+      clock,
+    })
+    if (address !== null) throw duplicateError(hostId, address)
   }
 
   #makeCore(address: Address, metadata: Metadata): Underlay {
@@ -377,8 +409,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     if (notice.type === 'departed') this.#departed()
     else if (notice.type === 'dissolve') void this.#dissolve()
     else if (notice.type === 'duplicate-id' && notice.refused) {
-      const what = `host id "${this.#options.hostId}" is in use at ${notice.address}`
-      this.#fail(new BrokerError('CONFLICT', `Cannot go on: ${what}; stop one of the two, or empty a data folder`))
+      this.#fail(duplicateError(this.#options.hostId, notice.address))
     }
   }
 
@@ -391,4 +422,12 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     }
     this.#step({ type: 'dissolved', done })
   }
+}
+
+function duplicateError(hostId: HostId, address: Address): BrokerError {
+  return new BrokerError(
+    'CONFLICT',
+    `Cannot run: host id "${hostId}" is in use at ${address}, so this data directory is a copy of that node's; ` +
+      'start with an empty data directory, or stop the other node first',
+  )
 }

@@ -8,6 +8,7 @@ import { openFilesMax } from '../open-files.ts'
 import { tellParent } from './daemon.ts'
 import { EXIT } from './exit.ts'
 import { boundLogFile } from './log-file.ts'
+import { describeFailure, printFailure } from './report-error.ts'
 import { type ConfigFlags, loadFlags } from './settings.ts'
 import { version } from './version.ts'
 
@@ -18,10 +19,15 @@ export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
   const loaded = loadFlags(flags)
   const folder = openDataFolder(loaded.config.node.data)
+  // After a crash or an overdue stop the storage engine still writes, so the lock stays until the kernel releases it.
+  process.once('exit', folder.lock.removePidFile)
   try {
-    return await runNode(loaded, folder, startedMs)
-  } finally {
+    const exitCode = await runNode(loaded, folder, startedMs)
+    if (exitCode === EXIT.ok) folder.lock.release()
+    return exitCode
+  } catch (error) {
     folder.lock.release()
+    throw error
   }
 }
 
@@ -36,21 +42,30 @@ async function runNode(
   process.stdout.removeAllListeners('error').on('error', () => {})
   // In the background: see `startDaemon`.
   if (process.send !== undefined) boundLogFile(join(folder.path, LOG_FILE))
-  watchCrashes(log, folder.lock)
-  const stopAsked = watchSignals(log, folder.lock)
-  warnOfSurroundings(config, log)
+  watchCrashes(log)
+  const stopAsked = watchSignals(log)
+  warnOfSurroundings(config, folder.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../index.ts')
-  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
+  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version(), refuse }
   const starting = startNode(config, context)
   const node = await Promise.race([starting, stopAsked])
   if (node !== 'stop') {
-    announce(node, config, { log, path: folder.path, startedMs })
     folder.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
-    await tellParent({ type: 'ready', pid: process.pid })
+    if ((await Promise.race([node.admitted(), stopAsked])) !== 'stop') {
+      announce(node, config, { log, path: folder.path, startedMs })
+      await tellParent({ type: 'ready', pid: process.pid })
+    }
     await Promise.race([stopAsked, node.left])
   }
   return await stopWithin(config.node.stopSecondsMax, starting, log)
+}
+
+/** Ends the process immediately: a node that the cluster rejects must not hand over or announce anything. */
+function refuse(error: Error): void {
+  const failure = describeFailure(error)
+  printFailure(failure.message)
+  void tellParent({ type: 'failed', ...failure }).then(() => process.exit(failure.exitCode))
 }
 
 /** Stops the node, which may still be starting, but waits no longer than configured. */
@@ -67,13 +82,12 @@ async function stopWithin(seconds: number, starting: Promise<RunningNode>, log: 
 }
 
 /** Resolves at the first signal; the second one ends the process at once. */
-function watchSignals(log: Logger, lock: FolderLock): Promise<'stop'> {
+function watchSignals(log: Logger): Promise<'stop'> {
   return new Promise((resolve) => {
     let asked = false
     const onSignal = (signal: NodeJS.Signals) => {
       if (asked) {
         log.warn({ signal }, 'Second signal: the process ends now')
-        lock.release()
         process.exit(EXIT.failed)
       }
       asked = true
@@ -89,10 +103,9 @@ function watchSignals(log: Logger, lock: FolderLock): Promise<'stop'> {
 }
 
 /** What nobody caught is our mistake: the process tells it and ends, because its state can no longer be trusted. */
-function watchCrashes(log: Logger, lock: FolderLock): void {
+function watchCrashes(log: Logger): void {
   const crash = (error: unknown) => {
     log.error({ err: error }, 'The process ends: an error that nobody expected')
-    lock.release()
     process.exit(EXIT.failed)
   }
   process.on('uncaughtException', crash)
@@ -131,16 +144,20 @@ function waitsFor(node: RunningNode): { message: string }[] {
 
 /** As soon as it has found the others. */
 function announceReady(node: RunningNode, config: Config, { log, startedMs }: StartFacts): void {
-  const timer = setInterval(() => {
+  const timer = setInterval(async () => {
     if (waitsFor(node).length > 0) return
     clearInterval(timer)
+    await node.admitted()
     const ms = Math.round(performance.now() - startedMs)
     if (config.log.format === 'json') log.info({ ms }, 'Ready')
     else process.stdout.write(`ready      after ${ms} ms\n`)
   }, READY_POLL_MS).unref()
 }
 
-function warnOfSurroundings(config: Config, log: Logger): void {
+function warnOfSurroundings(config: Config, lock: FolderLock, log: Logger): void {
+  if (!lock.heldByKernel) {
+    log.warn({}, 'File locks are not available here: nothing stops another container from using this data directory')
+  }
   if (process.getuid?.() === 0) log.warn({}, 'Running as root: a user of its own, without privileges, is enough')
   const filesMax = openFilesMax()
   if (filesMax < Math.min(config.mqtt.limits.connectionsMax, 10_000)) {

@@ -178,7 +178,7 @@ export class ClusterNode {
   summary(): object {
     const { cluster, members } = this.roster.list()
     const alive = members.filter(({ state }) => state === 'alive').length
-    return { ...cluster, members: members.length, alive }
+    return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }
   }
 
   health(): HealthReason[] {
@@ -237,7 +237,8 @@ function toldAddress({ cluster, rpc }: Config, port: number): string {
 }
 
 /** Such as an id that another process has, or a program that is too old: nothing that this node says is believed. */
-export function endWithoutCluster(error: Error, { log }: NodeContext): void {
+export function endWithoutCluster(error: Error, { log, refuse }: NodeContext): void {
+  if (refuse !== undefined) return refuse(error)
   log.error({ err: error }, 'The process ends: it cannot be a member of its cluster')
   process.exit(1)
 }

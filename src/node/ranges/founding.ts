@@ -66,7 +66,7 @@ export class Founding {
   }
 
   async #run(): Promise<void> {
-    const { underlay, log } = this.#options
+    const { underlay } = this.#options
     this.#running = true
     try {
       while (!this.#done && !this.#stopped) {
@@ -74,7 +74,6 @@ export class Founding {
         if (!this.#done) await this.#pause()
       }
     } catch (error) {
-      log.error({ err: error }, 'This node cannot be registered in its cluster')
       this.#options.banned(error as Error)
     } finally {
       this.#running = false

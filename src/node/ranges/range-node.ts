@@ -175,6 +175,11 @@ export class RangeNode implements MetricSource {
     return this.meta.state.isOpen(gate)
   }
 
+  /** True once the cluster has recorded this incarnation of the node. */
+  get registered(): boolean {
+    return this.#founding.done
+  }
+
   /** After all services are open. */
   start(): void {
     this.keeper.start()

@@ -36,7 +36,7 @@ export class Whereabouts {
     const endpoint = advertise === null ? null : parseEndpoint(advertise, this.#sockets.port)
     if (advertise !== null && endpoint === null)
       throw new BrokerError('CONFIG_INVALID', `cluster.advertise "${advertise}" must be host, host:port or [ip6]:port`)
-    return this.#own(endpoint, () => this.#seedsSoon())
+    return this.#own(endpoint, () => this.seedsSoon())
   }
 
   async lookup(): Promise<Lookup> {
@@ -50,7 +50,8 @@ export class Whereabouts {
     return advertisedAddress({ advertise, ip, port, seeds }, this.#resolve)
   }
 
-  async #seedsSoon(): Promise<readonly Address[]> {
+  /** The addresses of the seeds, or none if the name server is slow. */
+  async seedsSoon(): Promise<readonly Address[]> {
     let cancel = () => {}
     const timeout = new Promise<null>((resolve) => {
       cancel = this.#options.clock.after(FIRST_LOOKUP_MS, () => resolve(null))

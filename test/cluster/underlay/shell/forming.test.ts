@@ -134,6 +134,7 @@ describe.concurrent('forming', () => {
           () => a!.heard('refused-cluster').length > 0 && c!.heard('refused-cluster').length > 0,
           'it is said',
         )
+        await until(() => a!.sees(b!) === 'alive', 'the restarted host has found its own cluster')
         expect(c!.lines.join('\n')).toContain('Another cluster named "test" is at 127.0.0.1')
         expect([a!.sees(b!), c!.sees(d!), a!.sees(c!), c!.sees(a!)]).toEqual(['alive', 'alive', 'unknown', 'unknown'])
       },

@@ -1,0 +1,92 @@
+/**
+ * Looks for a running host with this host's id before this one announces itself. A copy of a data directory would otherwise
+ * claim a higher incarnation, and the other nodes would drop their links to the original.
+ *
+ * The check only pings, so it changes nothing in the cluster and works with every release. A peer answers a ping from a new
+ * process with the record that it has for the id, which gives the address to ping next. Only a process with this id
+ * acknowledges a ping that targets it.
+ */
+import type { Clock } from '../../../base/clock.ts'
+import type { HostId } from '../../../base/ids.ts'
+import type { Address, ClusterId } from '../core/index.ts'
+import type { Message, Packet } from '../core/message.ts'
+import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'
+import type { ShellCounters } from './counters.ts'
+import type { Envelope } from './envelope.ts'
+import type { Sockets } from './sockets.ts'
+import { DATAGRAM_BYTES_MAX, Transport } from './transport.ts'
+
+const RESEND_MS = 250
+/** Rounds of pings without a new address, after which the host starts. A duplicate that is found later still stops. */
+const QUIET_ROUNDS = 3
+const ADDRESSES_MAX = 128
+
+export interface DuplicateCheck {
+  clusterName: string
+  clusterId: ClusterId
+  hostId: HostId
+  /** Any value that the running host does not use as its own. */
+  life: number
+  ownAddress: Address
+  /** Peers and seeds. */
+  contacts: readonly Address[]
+  /** They are closed when the check ends. */
+  sockets: Sockets
+  envelope: Envelope
+  counters: ShellCounters
+  clock: Clock
+}
+
+/** Resolves with the address of a running host that has this id, or with null. */
+export async function findDuplicate(check: DuplicateCheck): Promise<Address | null> {
+  const { clusterName, clusterId, hostId, life, ownAddress, sockets, envelope, counters, clock } = check
+  const pings: Message[] = [{ type: 'ping', seq: 1, target: hostId }]
+  const bytes = joinPacket(encodeHeader({ clusterName, clusterId, sender: hostId, life }), pings.map(encodeMessage))
+  const addresses = new Set(check.contacts.filter((address) => address !== ownAddress))
+  let finish: (duplicate: Address | null) => void = () => {}
+  const finished = new Promise<Address | null>((resolve) => {
+    finish = resolve
+  })
+  let roundsLeft = QUIET_ROUNDS
+  let cancelRound = () => {}
+
+  const onPacket = (packet: Packet, from: Address) => {
+    for (const message of packet.messages) {
+      if (message.type === 'ack' && packet.sender === hostId) return finish(from)
+      if (message.type !== 'alive' || message.record.id !== hostId) continue
+      const { address } = message.record
+      // This process has the port of the last known run, so that run has ended.
+      if (address === ownAddress) return finish(null)
+      if (addresses.has(address) || addresses.size >= ADDRESSES_MAX) continue
+      addresses.add(address)
+      roundsLeft = QUIET_ROUNDS - 1
+      transport.send({ to: address, bytes })
+    }
+  }
+  const transport: Transport = new Transport({
+    clock,
+    counters,
+    sockets,
+    envelope,
+    handlers: {
+      datagram: (from, received) => {
+        const packet = decodePacket(received, DATAGRAM_BYTES_MAX)
+        if (typeof packet !== 'string' && packet.clusterId === clusterId) onPacket(packet, from)
+      },
+      request: (request) => transport.answer({ request, bytes: null }),
+      exchanged: () => {},
+      refused: () => {},
+    },
+  })
+  const round = () => {
+    if (addresses.size === 0 || roundsLeft-- === 0) return finish(null)
+    for (const to of addresses) transport.send({ to, bytes })
+    cancelRound = clock.after(RESEND_MS, round)
+  }
+
+  round()
+  const duplicate = await finished
+  cancelRound()
+  await transport.close()
+  return duplicate
+}

@@ -1,0 +1,46 @@
+/** A node that must not run prints one error and exits, without "ready" and without harm to the cluster. */
+import { cpSync } from 'node:fs'
+import { beforeAll, expect, test, vi } from 'vitest'
+import { builtMain } from '../../build.ts'
+import { ANY_PORTS, type Finished, runCli } from '../../node/run-cli.ts'
+import { eventually, type NodeProcess, using } from './fleet.ts'
+
+vi.setConfig({ testTimeout: 90_000 })
+
+beforeAll(async () => {
+  await builtMain()
+}, 60_000)
+
+function expectRefusal({ code, stdout, stderr }: Finished, cause: RegExp): void {
+  expect(stderr).toMatch(/^flockmq: [^\n]+\n$/)
+  expect(stderr).toMatch(cause)
+  expect(stdout).not.toMatch(/^(ready|started) | ERROR |^\s+at /m)
+  expect(code).toBe(1)
+}
+
+test('a copy of a running node and a decommissioned node refuse to start', async () => {
+  await using(async (fleet) => {
+    const disk = ['--set', 'store.engine=lmdb']
+    const [first, , third] = (await fleet.star(3, disk)) as [NodeProcess, NodeProcess, NodeProcess]
+    await fleet.whole()
+    await fleet.replicated(3)
+
+    const before = await first.sees(third)
+    const copy = fleet.add(third.args)
+    third.signal('SIGSTOP')
+    cpSync(third.data, copy.data, { recursive: true, filter: (path) => !path.endsWith('flockmq.pid') })
+    third.signal('SIGCONT')
+    expectRefusal(await copy.ends(), new RegExp(`in use at ${third.address}, so this data directory is a copy`))
+    expect(await first.sees(third)).toMatchObject({ state: 'alive', address: before!.address, rpc: before!.rpc })
+    expect(first.output).not.toContain('was restarted')
+
+    await third.kill('SIGTERM')
+    await eventually(async () => (await first.sees(third))!.state === 'dead', 'it is down')
+    expect(await first.run('decommission', 'n3', '--yes')).toMatchObject({ code: 0, stderr: '' })
+    expectRefusal(await third.ends(), /was decommissioned/)
+    expectRefusal(
+      await runCli(['start', '--daemon', '--data', third.data, ...ANY_PORTS, ...third.args]),
+      /was decommissioned/,
+    )
+  })
+})
