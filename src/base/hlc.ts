@@ -1,5 +1,5 @@
 /**
- * Hybrid logical clock: a timestamp near wall time that never goes back and is unique on its node.
+ * Hybrid logical clock: a timestamp near the given time that never goes back and is unique on its node.
  *
  * One number: milliseconds since 1970 times 1024 plus a 10-bit counter. It stays below 2^53 until the year 2248,
  * so it is an exact JavaScript number, cheap to compare and to store.
@@ -19,6 +19,11 @@ export class HybridClock {
   observe(timestamp: number): void {
     if (timestamp > this.#last) this.#last = timestamp
   }
+
+  /** Starts over if a timestamp after `ms` was issued: the time that it came from was wrong. */
+  forgetAfter(ms: number): void {
+    if (this.#last > lastTimestamp(ms)) this.#last = 0
+  }
 }
 
 /** The last hybrid timestamp of a millisecond. */
@@ -29,4 +34,9 @@ export function lastTimestamp(ms: number): number {
 /** Milliseconds since 1970 of a hybrid timestamp. */
 export function hlcToMs(timestamp: number): number {
   return Math.floor(timestamp / 1024)
+}
+
+/** Moves a hybrid timestamp by `ms`, but not to before 1970. */
+export function shiftTimestamp(timestamp: number, ms: number): number {
+  return Math.max(1, timestamp + ms * 1024)
 }

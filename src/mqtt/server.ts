@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -81,7 +82,7 @@ export class MqttServer implements MetricSource {
     this.#memory = new MemoryGuard(options.heapBytesMax ?? Number.POSITIVE_INFINITY, parts.clock)
     const { tlsProcesses, listeners } = options
     const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
-    this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: parts.clock, logger: parts.log }) : null
+    this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
     this.mover = new Mover(this.#connections, parts.clock, (tenant) => parts.balancer.places?.(tenant) === true)
     this.#front = this.#createFront()
     this.sessions = new OpenSessions(this.#front)
@@ -90,7 +91,8 @@ export class MqttServer implements MetricSource {
 
   /** Opens the listeners; until then nobody can connect. */
   async start(): Promise<readonly Listener[]> {
-    const { clock, log } = this.#parts
+    const { log } = this.#parts
+    const clock = wallClock(this.#parts.clock)
     this.#listeners = await openListeners(this.#options.listeners, (transport, info) => this.accept(transport, info), {
       clock,
       logger: log,

@@ -1,5 +1,6 @@
 import { type ApiOptions, startApi } from '../api/index.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
+import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { MqttServer } from '../mqtt/index.ts'
@@ -12,6 +13,7 @@ import { clusterRoutes } from './cluster/routes.ts'
 import type { Config } from './config/index.ts'
 import type { ListenerInfo, RunningNode, ServingContext } from './contract.ts'
 import { endAfterDiskFailure, type OpenedEngine } from './engine.ts'
+import { ClockFile } from './folder/clock-file.ts'
 import { StoredIncarnations } from './folder/incarnations.ts'
 import { startMetrics } from './metrics/index.ts'
 import { namingRoutes } from './naming-routes.ts'
@@ -52,7 +54,7 @@ export interface Assembly {
 export async function assemble({ config, context, plugins, served, stops, stop }: Assembly): Promise<RunningNode> {
   const { log, hostId } = context
   const { engine, lossy, settled } = served
-  const clock = systemClock
+  const clock = openClusterClock(context, stops)
   let connections = () => 0
   let open: (ranges: RangeNode) => void = () => {}
   const opened = new Promise<RangeNode>((resolve) => {
@@ -78,7 +80,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   cluster.roster.isGone = (id) => ranges.meta.state.gone.has(id)
   const clientsLog = sparingLog(cluster.naming(log), clock)
   const services = startServices({
-    ...{ clock, random: systemRandom, log: clientsLog, node: hostId, plugins, ranges },
+    ...{ clock, hlc: clock.hlc, random: systemRandom, log: clientsLog, node: hostId, plugins, ranges },
     matches: matches(config.node.roles),
     incarnations: new StoredIncarnations(context.dataPath),
     leases: ranges.leasePorts('inbox'),
@@ -140,7 +142,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   metrics.push(own)
   const api = await startApi({
     ...apiOptions(config),
-    ...{ clock, log, health, routes, metrics },
+    ...{ clock: systemClock, log, health, routes, metrics },
     handshakeLog: clientsLog,
   })
   apiMetrics = api.metrics
@@ -156,6 +158,13 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     await ranges.drain(DRAIN_MS_MAX)
   })
   return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
+}
+
+/** The clock of all parts of the node. What the calendar defines, such as a certificate's validity, uses `wallClock`. */
+function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['stops']): ClusterClock {
+  const file = new ClockFile(dataPath, systemClock, log)
+  stops.push(() => file.close())
+  return file.clock
 }
 
 /** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */

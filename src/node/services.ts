@@ -43,6 +43,8 @@ const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 
 export interface ServiceOptions {
   clock: Clock
+  /** Issues message timestamps: that of the cluster clock. Default: a new one. */
+  hlc?: HybridClock
   random: Random
   log: Logger
   node: string
@@ -133,7 +135,7 @@ export function startServices(options: ServiceOptions): Services {
 
 function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, defer } = options
-  const hlc = new HybridClock()
+  const { hlc = new HybridClock() } = options
   const { matchLeases: leases } = ranges
   const dist = createDist({
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
@@ -171,7 +173,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
   const parts = { ...options, dist, table, inbox, passOn }
   const joined = options.others === undefined ? null : joinFrontEnds(options.others, parts)
   const router = new Router({
-    ...{ dist, inbox, retain, table, node, log, random, ...joined?.routing },
+    ...{ dist, inbox, retain, table, node, log, random, clock, ...joined?.routing },
     settings: plugins.settings,
     events: plugins.events,
     traffic,

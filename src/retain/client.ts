@@ -4,6 +4,7 @@ import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
+import type { PeerClocks } from '../rpc/index.ts'
 import { Allowance } from './allowance.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
 import { type OtherNodes, UnderWayElsewhere } from './elsewhere.ts'
@@ -27,10 +28,12 @@ export class RetainClient implements Retain {
   readonly #allowance: Allowance
   readonly #sets: UnderWay
   readonly #elsewhere: UnderWayElsewhere | null
+  readonly #clocks: PeerClocks | undefined
 
   constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others?: OtherNodes) {
     this.#sets = new UnderWay(clock)
     this.#elsewhere = others === undefined ? null : new UnderWayElsewhere(others, this.#sets)
+    this.#clocks = others?.peers.clocks
     this.#ranges = ranges
     this.#observer = observer
     this.#allowance = new Allowance(ranges)
@@ -40,11 +43,25 @@ export class RetainClient implements Retain {
     const key = keyOf(tenant, message.topic)
     checkLimits(options)
     const ended = this.#sets.begin(tenant)
+    // The range keeps the message with the later timestamp. So this one is acknowledged only when no node can stamp a
+    // later publish with an earlier time. The wait runs in parallel with the commit.
+    const propagated = this.#clocks?.propagate() ?? null
+    let hasFailed = false
+    let { received } = options
+    if (propagated !== null && received !== undefined) {
+      received = () => void propagated.then(() => hasFailed || options.received?.())
+    }
+    let result: RetainResult
     try {
-      return await this.#set(tenant, key, message, options)
+      result = await this.#set(tenant, key, message, received === undefined ? options : { ...options, received })
+    } catch (error) {
+      hasFailed = true
+      throw error
     } finally {
       ended()
     }
+    if (propagated !== null) await propagated
+    return result
   }
 
   async get(tenant: TenantId, topic: string): Promise<Message | null> {

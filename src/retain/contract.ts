@@ -5,7 +5,8 @@ import type { Message } from '../base/message.ts'
 export interface Retain {
   /**
    * Stores `message` as its topic's retained message, or clears it where the payload is empty. Resolves when committed.
-   * A message older (by timestamp) than the stored one changes nothing.
+   * A message older (by timestamp) than the stored one changes nothing. Once this has resolved, every node issues later
+   * timestamps than the message's.
    * Errors: QUOTA_EXCEEDED (`RetainFull`), OVERLOADED, NO_QUORUM.
    */
   set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult>

@@ -35,4 +35,6 @@ export const CHANNEL = {
   quotas: 15,
   /** kv: batches of commands that a majority has received, and not answered yet. */
   received: 16,
+  /** rpc: cluster time. */
+  clock: 17,
 } as const

@@ -165,8 +165,13 @@ export type LinkState =
 export interface PeerClocks {
   /** Nodes that no link opens to or from, since the clocks are too far apart: so much theirs is ahead, in ms; negative: behind. */
   readonly apart: ReadonlyMap<HostId, number>
-  /** When a node's clock was last found to agree, monotonic ms. */
-  readonly agreedMs: number
+  /** Linked nodes whose wall clock differs from this node's by more than a minute: how far it is ahead, in ms. */
+  readonly skewed: ReadonlyMap<HostId, number>
+  /**
+   * Resolves when every linked node will issue later hybrid timestamps than all that this node has issued so far. That
+   * takes one or two round trips, and at most 200 ms. Null where there is no such node.
+   */
+  propagate(): Promise<void> | null
   /** Tells when {@link apart} names others than before. The returned function ends it. */
   watch(listener: () => void): () => void
 }

@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../base/clock.ts'
+import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HostId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
@@ -19,6 +20,8 @@ export interface RpcOptions {
   secrets: readonly string[]
   tls: TlsOptions | null
   clock: Clock
+  /** Kept equal to that of the other nodes. */
+  clusterClock?: ClusterClock
   random: Random
   log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */

@@ -4,6 +4,7 @@ import { CHANNEL } from '../../src/rpc/channels.ts'
 import { secretAuthenticator } from '../../src/rpc/grpc/authenticator.ts'
 import { transcript } from '../../src/rpc/link/core/handshake.ts'
 import * as packet from '../../src/rpc/link/core/packet.ts'
+import { type ClockReport, clockReportCodec } from '../../src/rpc/peers/clock-sync.ts'
 import { errorCodec } from '../../src/rpc/peers/error-codec.ts'
 import { BodyReader, headerBytes, type MessageHeader, TYPE, writeHeader } from '../../src/rpc/peers/message.ts'
 import { type EachType, frozen, onChannel } from '../formats.ts'
@@ -55,8 +56,28 @@ frozen<packet.Terms>(
       { session: 2 ** 40, seen: 300, credit: 2 ** 33, established: true, wallMs },
       '0880808080802010ac0218808080802020012880d095ffbc31',
     ],
+    'terms with cluster time': [
+      { session: 2 ** 40, seen: 300, credit: 2 ** 33, established: true, wallMs, time: { rank: 2, timeMs: 300 } },
+      '0880808080802010ac0218808080802020012880d095ffbc31 30ac02 3802',
+    ],
   },
 )
+frozen<packet.Packet>(
+  'a packet of a link',
+  { encode: encodePacket, decode: (bytes) => packet.decodePacket(Buffer.from(bytes)) },
+  {
+    'challenge with cluster time': [
+      { type: 'challenge', node: 'h2', incarnation: 300, nonce, wallMs, time: { rank: 2, timeMs: 300 } },
+      '3a250a02683210ac021a10303132333435363738396162636465662080d095ffbc31 28ac02 3002',
+    ],
+  },
+)
+frozen<ClockReport>('a clock report', onChannel(clockReportCodec), {
+  report: [
+    { rank: 2, timeMs: 1, timestamp: 1024, wallMs: 4 },
+    '4000000000000000 3ff0000000000000 4090000000000000 4010000000000000',
+  ],
+})
 frozen<string>(
   'the proof of a secret',
   {
@@ -137,5 +158,6 @@ test('the numbers of channels are what other builds know: never change one, and 
   expect(CHANNEL).toMatchObject({
     ...{ raft: 1, propose: 2, query: 3, snapshot: 4, lease: 5, deliver: 6, clients: 7, group: 8, match: 9 },
     ...{ routeFeed: 10, inboxFeed: 11, retained: 12, control: 13, inboxWatch: 14, quotas: 15, received: 16 },
+    clock: 17,
   })
 })

@@ -1,4 +1,4 @@
-import mqtt, { type IConnectPacket, type Packet, type QoS } from 'mqtt-packet'
+import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
 import type { Line } from './line.ts'
 import type { Machine } from './node.ts'
 import type { BrokerWorld } from './world.ts'
@@ -25,6 +25,8 @@ export interface Answer {
 export class Caller {
   /** Payloads, as they came. */
   readonly got: string[] = []
+  /** The Message Expiry Interval of the last message that had one. */
+  expirySeconds: number | null = null
   readonly line: Line
   closed = false
   readonly #version: 4 | 5
@@ -54,8 +56,13 @@ export class Caller {
   }
 
   /** Resolves with its PUBACK or PUBREC. */
-  publish(topic: string, payload: string, { qos = 1, retain = false }: { qos?: 1 | 2; retain?: boolean } = {}) {
-    return this.#ask({ cmd: 'publish', messageId: ++this.#lastId, topic, payload, qos, retain, dup: false })
+  publish(
+    topic: string,
+    payload: string,
+    options: Partial<Pick<IPublishPacket, 'retain' | 'properties'>> & { qos?: 1 | 2 } = {},
+  ) {
+    const { qos = 1, retain = false, properties = {} } = options
+    return this.#ask({ cmd: 'publish', messageId: ++this.#lastId, topic, payload, qos, retain, dup: false, properties })
   }
 
   send(packet: Packet): void {
@@ -99,6 +106,7 @@ export class Caller {
         return this.send({ cmd: 'pubcomp', messageId })
       case 'publish':
         this.got.push(String(packet.payload))
+        this.expirySeconds = packet.properties?.messageExpiryInterval ?? this.expirySeconds
         if (packet.qos > 0) this.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId })
         return
       default:

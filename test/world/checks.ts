@@ -218,7 +218,7 @@ export class Checks {
       if (!accepted.retain || accepted.tenant !== tenant || accepted.outcome !== 'accepted') continue
       const kept = found.get(accepted.topic)!
       const what = `message ${accepted.number}, retained on ${accepted.topic} of ${tenant}`
-      if (!this.#ledger.skewed && kept !== accepted && accepted.sentMs > kept.answeredMs) {
+      if (kept !== accepted && accepted.sentMs > kept.answeredMs) {
         this.#ledger.fail(`M5: ${what}, gave way to ${kept.number}, which is older`)
       }
     }

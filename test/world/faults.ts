@@ -49,7 +49,7 @@ export class Faults {
     for (const [fault, meanMs] of Object.entries(plan.meanMs)) this.#every(fault as Fault, meanMs)
   }
 
-  /** Nothing bad from now on; what is broken is mended. */
+  /** Nothing bad from now on; what is broken is mended. Wall clocks stay wrong, because nothing may depend on them. */
   calm(): void {
     const { world, machines } = this.#it
     this.#calm = true
@@ -57,7 +57,6 @@ export class Faults {
     world.network.options.delayMsMax = 5
     for (const machine of machines) {
       machine.process.resume()
-      machine.process.skewMs = 0
       machine.process.writeMsMax = 5
       machine.process.disk(machine.disk).resume()
       this.#it.start(machine)
@@ -112,7 +111,8 @@ export class Faults {
       if (forMs !== null) {
         const fromMs = this.#it.world.elapsedMs
         this.#it.count(fault)
-        this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs, ways: this.#ways })
+        // A wrong wall clock excuses nothing, so the checkers do not see it.
+        if (fault !== 'clock jump') this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs, ways: this.#ways })
         this.#it.note(fault)
       }
       this.#every(fault, meanMs)
@@ -149,7 +149,7 @@ export class Faults {
       case 'wiped disk':
         return this.#wipe(machine)
       case 'clock jump':
-        machine.process.skewMs = Math.floor((this.#random.float() - 0.5) * oneOf(this.#random, [1_000, 20_000]))
+        machine.time.misadjust(this.#random)
         return 0
       case 'slow network':
         this.#it.world.network.options.delayMsMax = 50 + this.#random.below(400)
@@ -178,6 +178,7 @@ export class Faults {
   #dies(machine: Machine, powerLoss: boolean): number | null {
     if (machine.node === null) return null
     this.#it.crash(machine, { powerLoss })
+    if (this.#plan.meanMs['clock jump'] !== undefined) machine.time.misadjust(this.#random)
     this.#ways = [...this.#ways, ...this.#waysTo(machine)]
     return this.#for(1_500, () => this.#it.start(machine))
   }

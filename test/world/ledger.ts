@@ -39,8 +39,6 @@ export const LINK_MS = 5_000
 /** Everything that was published in a run. Payloads are numbers in it, so that whoever receives one knows all of it. */
 export class Ledger {
   readonly publishes: Publish[] = []
-  /** Clocks of nodes went apart: what is older is not what came earlier. */
-  skewed = false
   readonly #it: BrokerWorld
 
   constructor(it: BrokerWorld) {

@@ -1,3 +1,4 @@
+import type { ClusterClock } from '../../src/base/cluster-clock.ts'
 import type { HostId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { Overlay } from '../../src/cluster/overlay/index.ts'
@@ -17,6 +18,7 @@ import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
 import { type Kept, SimGossip } from './gossip.ts'
+import { MachineClock } from './machine-clock.ts'
 import { MQTT_OPTIONS, SETTINGS, watchLog } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -36,6 +38,7 @@ export class Machine {
   readonly gossipAddress: Address
   readonly rpcAddress: string
   readonly process: SimulatedProcess
+  readonly time: MachineClock
   /** Of its data folder: another one after its disk was wiped. */
   hostId: HostId
   kept: Kept = { incarnation: 0, cluster: null, peers: [] }
@@ -51,6 +54,7 @@ export class Machine {
     this.gossipAddress = `${this.ip}:7946` as Address
     this.rpcAddress = `${this.ip}:${RPC_PORT}`
     this.process = world.world.process(this.gossipAddress)
+    this.time = new MachineClock(this.process)
     this.hostId = `n${index + 1}` as HostId
   }
 
@@ -70,6 +74,7 @@ export class Machine {
   wipe(): void {
     this.#disks++
     this.lives = 0
+    this.time.checkpoint = null
     this.hostId = `${this.name}-${this.#disks}` as HostId
     this.kept = { incarnation: 0, cluster: null, peers: [] }
   }
@@ -81,6 +86,7 @@ export class Machine {
  */
 export class Node {
   readonly machine: Machine
+  readonly clock: ClusterClock
   readonly gossip: SimGossip
   readonly peers: LinkedPeers
   readonly ranges: RangeNode
@@ -101,7 +107,8 @@ export class Node {
     this.machine = machine
     this.#wires = wires
     process.restart()
-    const [clock, defer, log] = [process.clock(), process.defer(), watchLog(it, machine.name)]
+    const [clock, defer, log] = [machine.time.start(), process.defer(), watchLog(it, machine.name)]
+    this.clock = clock
     const engine = process.disk(machine.disk)
     const identity = { name: machine.name, version: '0', zone: null, roles: SERVICES, rpc: String(RPC_PORT) }
     const fatal = (error: Error) => it.nodeFailed(this, error)
@@ -118,7 +125,9 @@ export class Node {
     })
     const { incarnation } = this.gossip.self
     this.peers = new LinkedPeers({
-      ...{ cluster: 'sim', node, incarnation, authenticator: secretOf(world, 'secret'), clock, random, log, defer },
+      ...{ cluster: 'sim', node, incarnation, authenticator: secretOf(world, 'secret'), random, log, defer },
+      clock: clock.system,
+      clusterClock: clock,
       transport: guardedTransport(wires.transport(machine.rpcAddress), process),
       links: LINK_OPTIONS,
       ...{ pendingMax: 100_000, streamsMax: 64, strangersMax: 256, sessionsMax: 1_024 },
@@ -132,7 +141,7 @@ export class Node {
       ...{ clusterName: 'sim', replication: { dist: 3, inbox: 3, retain: 3 }, engine, lossy: false },
       ...{ hangMs: HANG_MS, clock, random, log, fatal, banned: fatal, defer },
     })
-    const events = new EventBus({ clock, logger: silentLogger })
+    const events = new EventBus({ clock: clock.system, logger: silentLogger })
     events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
     const settings = new SettingsSource({ configured: { default: SETTINGS }, plugin: null, logger: log })
     this.settings = settings
@@ -141,6 +150,7 @@ export class Node {
     const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
     this.services = startServices({
       ...{ clock, random, log, node, plugins, ranges: this.ranges, defer },
+      hlc: clock.hlc,
       incarnations: { next: () => ++machine.lives },
       leases: this.ranges.leasePorts('inbox'),
       others: {

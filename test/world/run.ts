@@ -5,6 +5,7 @@ import { Faults } from './faults.ts'
 import { Ledger, type Publish, Violation } from './ledger.ts'
 import { people } from './people.ts'
 import { type Plan, planOf } from './plan.ts'
+import { TimeCheck } from './time-check.ts'
 import { BrokerWorld } from './world.ts'
 
 /** After everything is mended all clients have what they were promised within this, in ms of simulated time. */
@@ -47,6 +48,7 @@ export async function run(seed: number, options: RunOptions = {}): Promise<Outco
 
 async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<Outcome> {
   const { world } = it
+  if (plan.meanMs['clock jump'] !== undefined) for (const { time } of it.machines) time.misadjust(world.random)
   await found(it)
   for (const key of plan.splits) await split(it, key)
   const ledger = new Ledger(it)
@@ -55,7 +57,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   const devices = all.map(({ device }) => device)
   const checks = new Checks(it, ledger, faults, devices)
   it.hasUserData = true
-  ledger.skewed = plan.meanMs['clock jump'] !== undefined
+  const time = new TimeCheck(it)
   await world.run(plan.durationMs)
   faults.calm()
   for (const person of all) person.settle()
@@ -65,6 +67,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
     return checks.missing()
   })
   checks.tooMuch()
+  await within(it, settleMsMax, () => time.wrong())
   await lookAtRetained(it, ledger, checks)
   await within(it, settleMsMax, () => it.up.map(wrongWith).find((what) => what !== null) ?? null)
   for (const { outcome, qos } of ledger.publishes) it.count(`published ${qos} ${outcome}`)

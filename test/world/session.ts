@@ -120,7 +120,7 @@ export class SessionState {
   #checkRetained({ publish, dup }: Incoming, link: number): void {
     const { number, topic, answeredMs } = publish
     const live = this.#live.get(topic)
-    if (live === undefined || this.#ledger.skewed || answeredMs > live.sentMs) return
+    if (live === undefined || answeredMs > live.sentMs) return
     // QoS 0 may never have been stored, and only the connection that it came on knows of it.
     if (live.qos === 0 && this.#seen.get(live.number)!.link !== link) return
     // What was passed over looks, after a crash, like what was sent: it comes again, and what is newer behind it.

@@ -78,6 +78,7 @@ export class BrokerWorld {
     machine.node = null
     node.end()
     this.partings.died(machine)
+    if (powerLoss) machine.time.powerOff()
     machine.process.crash(powerLoss ? { survivors: 0 } : undefined)
     for (const line of this.#lines) if (line.machine === machine) line.broke()
   }

@@ -114,6 +114,10 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return this.range.halted
   }
 
+  get appliedMs(): number {
+    return this.range.applied.nowMs
+  }
+
   get dueMs(): number {
     return this.#timed.dueMs
   }

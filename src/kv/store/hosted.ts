@@ -17,6 +17,8 @@ export interface Hosted {
   readonly ample: boolean
   /** When timed work is due, ms since 1970; Infinity = none known. */
   readonly dueMs: number
+  /** Time of the last applied entry; 0 if there is none. */
+  readonly appliedMs: number
   /** Takes what consensus brings; `proposes`: what is queued first. */
   advance(nowMs: number, gathered: Gathered, proposes: boolean): void
   /** Ends all that is queued or under way with this error. */

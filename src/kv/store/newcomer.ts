@@ -29,6 +29,7 @@ export class NewcomerHost implements Hosted {
   readonly waits = false
   readonly ample = false
   readonly dueMs = Number.POSITIVE_INFINITY
+  readonly appliedMs = 0
   readonly #options: NewcomerOptions
   #landings = 0
   #known: boolean

@@ -13,6 +13,11 @@ import type { WatchReplicas } from './watch.ts'
 export interface StoreOptions {
   engine: Engine
   clock: Clock
+  /**
+   * Receives the time of each replica's last applied entry. The time of a range never goes back, so `clock` must not stay
+   * behind it: deadlines would stall, and new messages would look older than stored ones.
+   */
+  observeTime?: (timeMs: number) => void
   random: Random
   storeId: string
   log: Logger

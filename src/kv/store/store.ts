@@ -387,6 +387,7 @@ export class Store implements MetricSource {
     const from = data.length
     if (writing && host.ample) gathered.ample = true
     host.advance(nowMs, gathered, proposes)
+    this.#options.observeTime?.(host.appliedMs)
     if (data.length > from) gathered.families.push({ family: host.service, until: data.length, from })
     if (host.waits) this.#ready.add(host)
     if (host.halted !== null && !wasHalted) {

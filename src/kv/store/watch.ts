@@ -17,7 +17,7 @@ export interface WatchedReplica {
     readonly halted: string | null
     readonly reader: Reader
     readonly merge: MergeState
-    readonly applied: { readonly index: number; readonly nowMs: number }
+    readonly applied: { readonly index: number }
   }
   /**
    * Of a leader: asks a majority whether it still is. True: one says so by a heartbeat that was sent after this call. It

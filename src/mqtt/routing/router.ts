@@ -7,8 +7,9 @@
  */
 
 import { assert } from '../../base/assert.ts'
-import { type Random, systemRandom } from '../../base/clock.ts'
+import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
 import type { BrokerError } from '../../base/errors.ts'
+import { shiftTimestamp } from '../../base/hlc.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
@@ -60,6 +61,8 @@ export interface RouterParts {
   receipts?: DeliveryReceipts
   /** Chooses among a group's members on several nodes. */
   random?: Random
+  /** Cluster time. Left out where it never jumps. */
+  clock?: Clock
   log: Logger
   events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
 }
@@ -119,7 +122,20 @@ export class Router {
   /** Calls back when the message may be matched here, at once where it may, or with an error. */
   whenSure(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.isSure(tenant)) return done(null)
-    this.#parts.dist.whenSure(tenant, message.topic.length + message.payload.length + message.properties.length, done)
+    const bytes = message.topic.length + message.payload.length + message.properties.length
+    const offsetMs = this.#clockOffsetMs()
+    this.#parts.dist.whenSure(tenant, bytes, (error) => {
+      // A node that has just started adopts cluster time when its first link opens, which may be during this wait.
+      // A timestamp from before that would make the message look expired, or older than a retained one.
+      const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
+      if (Math.abs(jumpMs) > 1) message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
+      done(error)
+    })
+  }
+
+  #clockOffsetMs(): number {
+    const { clock } = this.#parts
+    return clock === undefined ? 0 : clock.now() - clock.monotonic()
   }
 
   /** The tenant's limits on topics. */

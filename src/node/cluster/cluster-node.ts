@@ -1,5 +1,6 @@
 import { join } from 'node:path'
-import type { Clock, Random } from '../../base/clock.ts'
+import type { Random } from '../../base/clock.ts'
+import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HealthReason } from '../../base/health.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -7,7 +8,7 @@ import type { MetricSource } from '../../base/metrics.ts'
 import { Overlay } from '../../cluster/overlay/index.ts'
 import { UnderlayHost, type UnderlayNotice } from '../../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../../cluster/underlay/shell/addresses.ts'
-import { clockSentence, type Peers } from '../../rpc/index.ts'
+import { clockSentence, type Peers, skewSentence } from '../../rpc/index.ts'
 import type { Config } from '../config/index.ts'
 import { CLUSTER_FILE, type NodeContext } from '../contract.ts'
 import { isStateful, servicesOf } from '../roles.ts'
@@ -26,7 +27,7 @@ const DRAIN_MS_MAX = 1_000
 export interface ClusterSetup {
   config: Config
   context: NodeContext
-  clock: Clock
+  clock: ClusterClock
   random: Random
   /** Whether anything of users is on this node. */
   hasUserData: () => boolean
@@ -65,12 +66,13 @@ export class ClusterNode {
     this.#endJoining = joinPeers(underlay, rpc.peers)
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
-    this.roster = new Roster(underlay, clock, config.cluster.name)
+    this.roster = new Roster(underlay, clock.system, config.cluster.name)
   }
 
   /** Listens for other nodes and asks the seeds; whether there is a cluster, {@link health} tells. */
   static async start(setup: ClusterSetup): Promise<ClusterNode> {
-    const { config, context, clock, random, hasUserData } = setup
+    const { config, context, clock: clusterClock, random, hasUserData } = setup
+    const clock = clusterClock.system
     const { cluster, node, rpc } = config
     const identity = { name: node.name, version: context.version, zone: node.zone, roles: node.roles }
     const nameOf = (host: string): string | null => {
@@ -109,7 +111,7 @@ export class ClusterNode {
     try {
       // Who hears of this node can call it. The incarnation rises with every start of the folder, whatever the clock does.
       await underlay.start(async (incarnation) => {
-        const rpc = await openRpc(config, { node: context.hostId, incarnation, clock, random, log })
+        const rpc = await openRpc(config, { node: context.hostId, incarnation, clock, clusterClock, random, log })
         opened = { rpc, incarnation }
         return metadataOf({ ...identity, rpc: toldAddress(config, rpc.port) })
       })
@@ -185,13 +187,18 @@ export class ClusterNode {
     return this.underlay.cluster === null ? [{ part: 'cluster', message: this.#whyWaiting() }] : []
   }
 
-  /** Nodes that this one exchanges nothing with. It may serve all the same: which of them is wrong, the majority decides. */
+  /** Nodes whose wall clock differs from this node's by more than a minute. That alone does not make this node unready. */
   clocks(): HealthReason[] {
-    return Array.from(this.peers.clocks.apart, ([id, aheadMs]) => {
+    const nameOf = (id: HostId): string => {
       const host = this.underlay.member(id)
-      const name = host === null ? id : identityOf(host).name
-      return { part: 'clock', message: clockSentence(name, aheadMs) }
-    })
+      return host === null ? id : identityOf(host).name
+    }
+    const { apart, skewed } = this.peers.clocks
+    const messages = [
+      ...Array.from(apart, ([id, aheadMs]) => clockSentence(nameOf(id), aheadMs)),
+      ...Array.from(skewed, ([id, aheadMs]) => skewSentence(nameOf(id), aheadMs)),
+    ]
+    return messages.map((message) => ({ part: 'clock', message }))
   }
 
   /** When it stops, it will not be back: the others forget it, and its data folder cannot start again. */

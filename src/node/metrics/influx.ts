@@ -1,6 +1,6 @@
 import { unescape as percentDecode } from 'node:querystring'
 import type { MetricReader } from '../../api/index.ts'
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -100,7 +100,7 @@ export class InfluxPush implements MetricSource {
 
   async #round(): Promise<void> {
     const { node, reader, clock } = this.#parts
-    const writer = new LineWriter({ node }, clock.now())
+    const writer = new LineWriter({ node }, wallClock(clock).now())
     await reader.read(writer)
     for (const batch of writer.end()) {
       this.#waiting.push(batch)

@@ -1,4 +1,5 @@
-import type { Clock, Random } from '../../base/clock.ts'
+import type { Random } from '../../base/clock.ts'
+import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HealthReason } from '../../base/health.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -18,7 +19,6 @@ import { RangeCalls } from '../../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../../kv/remote/store-links.ts'
 import { ANSWERS } from '../../kv/store/answers.ts'
 import { MatchLeases } from '../../kv/store/match-leases.ts'
-import { SteadyClock } from '../../kv/store/steady-clock.ts'
 import { type ServeOptions, Store } from '../../kv/store/store.ts'
 import type { Peers } from '../../rpc/index.ts'
 import { identityOf } from '../cluster/identity.ts'
@@ -50,7 +50,7 @@ export interface RangeNodeOptions {
   lossy: boolean
   /** A write that waits longer for the disk holds back what needs space. */
   hangMs: number
-  clock: Clock
+  clock: ClusterClock
   random: Random
   log: Logger
   /** The disk failed: the process must end. */
@@ -105,8 +105,8 @@ export class RangeNode implements MetricSource {
     const pressureLimits = { writeMsMax: hangMs }
     this.store = new Store({
       ...{ engine, random, storeId: id, log, defer, fatal, pressureLimits, lossy },
-      // Leases have the plain one: by its jumps they know that the machine slept.
-      clock: new SteadyClock({ clock, log, agreedMs: () => peers.clocks.agreedMs }),
+      clock,
+      observeTime: (timeMs) => clock.observeEntry(timeMs),
       send: this.#links.send,
       stores: () => this.tidings.stores(),
     })
@@ -116,6 +116,13 @@ export class RangeNode implements MetricSource {
     this.#founds = mayFound(cluster)
     this.metaRanges = this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: () => META_RANGE_BYTES,
+      watch: ({ group }) => ({
+        ledBy: () => {
+          if (group.leads) clock.establish()
+        },
+        applied: () => {},
+        closed: () => {},
+      }),
     })
     const { keys } = cluster.overlay
     const catalog = new RangeCatalog({
@@ -295,6 +302,7 @@ export class RangeNode implements MetricSource {
   async dissolve(): Promise<void> {
     this.#founds = false
     await this.store.reset()
+    this.#options.clock.reset()
   }
 
   async close(): Promise<void> {

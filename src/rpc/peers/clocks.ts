@@ -1,20 +1,33 @@
-import type { Clock } from '../../base/clock.ts'
+import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { PeerClocks } from '../contract.ts'
-import type { ClockVerdict } from '../link/core/index.ts'
+import type { PeerClocks, Peers } from '../contract.ts'
+import { CLOCKS_APART_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
+import { ClockSync } from './clock-sync.ts'
 
 /** Remembers what links found out about the clocks of other nodes, and tells each change once. */
 export class ComparedClocks implements PeerClocks {
   readonly apart = new Map<HostId, number>()
-  agreedMs = Number.NEGATIVE_INFINITY
+  readonly skewed = new Map<HostId, number>()
   readonly #watchers = new Set<() => void>()
-  readonly #clock: Clock
   readonly #log: Logger
+  #cluster: { clock: ClusterClock; sync: ClockSync } | null = null
 
-  constructor(clock: Clock, log: Logger) {
-    this.#clock = clock
+  constructor(log: Logger) {
     this.#log = log
+  }
+
+  /** Starts to keep `clock` equal to the cluster time of the other nodes. */
+  synchronize(peers: Peers, clock: ClusterClock): void {
+    this.#cluster = { clock, sync: new ClockSync(peers, clock, (host, aheadMs) => this.#noteSkew(host, aheadMs)) }
+  }
+
+  stop(): void {
+    this.#cluster?.sync.stop()
+  }
+
+  propagate(): Promise<void> | null {
+    return this.#cluster?.sync.propagate() ?? null
   }
 
   watch(listener: () => void): () => void {
@@ -24,19 +37,44 @@ export class ComparedClocks implements PeerClocks {
 
   /** The node is no more, as far as is known here. */
   forget(host: HostId): void {
+    this.skewed.delete(host)
+    this.#cluster?.sync.nodes.delete(host)
     if (this.apart.delete(host)) this.#tell()
   }
 
-  compared(host: HostId, { agree, aheadMs }: ClockVerdict): void {
+  compared(host: HostId, { agree, aheadMs, peer }: ClockVerdict): void {
     const wasApart = this.apart.has(host)
     if (agree) {
-      this.agreedMs = this.#clock.monotonic()
+      this.#adopt(host, peer)
       this.apart.delete(host)
     } else this.apart.set(host, Math.round(aheadMs))
     if (wasApart !== agree) return
     if (agree) this.#log.info({ host }, `The clock of node "${host}" agrees with this one's again`)
     else this.#log.warn({ host }, clockSentence(host, aheadMs))
     this.#tell()
+  }
+
+  #adopt(host: HostId, { wallMs, time }: ClockVerdict['peer']): void {
+    if (this.#cluster === null) return
+    const { clock, sync } = this.#cluster
+    if (time === undefined) {
+      sync.nodes.delete(host)
+      this.skewed.delete(host)
+      if (wallMs > 0) clock.observeWall(wallMs)
+    } else {
+      sync.nodes.add(host)
+      clock.observe(time)
+    }
+  }
+
+  #noteSkew(host: HostId, aheadMs: number): void {
+    const wasSkewed = this.skewed.has(host)
+    if (Math.abs(aheadMs) > CLOCKS_APART_MS_MAX) {
+      this.skewed.set(host, Math.round(aheadMs))
+      if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, skewSentence(host, aheadMs))
+    } else if (this.skewed.delete(host)) {
+      this.#log.info({ host }, `The clock of node "${host}" agrees with this one's again`)
+    }
   }
 
   #tell(): void {
@@ -48,4 +86,10 @@ export class ComparedClocks implements PeerClocks {
 export function clockSentence(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The clock of node "${node}" is ${difference} this one's: they exchange nothing until the wrong one is set, best by NTP`
+}
+
+/** For operators, of a node that is in {@link PeerClocks.skewed}. */
+export function skewSentence(node: string, aheadMs: number): string {
+  const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
+  return `The wall clock of node "${node}" is ${difference} this node's: token checks, certificate checks and displayed times differ between them. Check NTP on both`
 }

@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../base/clock.ts'
+import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { LinkKind, LinkState } from '../contract.ts'
@@ -16,6 +17,8 @@ export interface PeersOptions {
   authenticator: Authenticator
   transport: LinkTransport
   clock: Clock
+  /** Kept equal to that of the other nodes. Without it, links open only while the wall clocks agree. */
+  clusterClock?: ClusterClock | undefined
   random: Random
   log: Logger
   /** Runs the callback at the end of this turn: setImmediate. */

@@ -77,10 +77,10 @@ export class IncomingLinks {
   }
 
   #step(input: AcceptorInput): void {
-    const { clock, clockCompared } = this.#context
-    this.#machine.step(input, clock.monotonic(), clock.now())
+    const { clock, clusterClock, clockCompared } = this.#context
+    this.#machine.step(input, clock.monotonic(), clock.now(), clusterClock?.sample())
     const ready = this.#machine.ready()
-    for (const { peer, ...verdict } of ready.clocks) clockCompared(peer, verdict)
+    for (const { peer, verdict } of ready.clocks) clockCompared(peer, verdict)
     for (const { connection, bytes } of ready.writes) this.#wires.get(connection)?.write(bytes)
     for (const connection of ready.proven) this.#wires.get(connection)?.proven?.()
     for (const connection of ready.hangUps) {

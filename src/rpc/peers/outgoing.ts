@@ -87,8 +87,8 @@ export class OutgoingLink {
   }
 
   #step(input: InitiatorInput): void {
-    const { clock, clockCompared } = this.#context
-    this.#machine.step(input, clock.monotonic(), clock.now())
+    const { clock, clusterClock, clockCompared } = this.#context
+    this.#machine.step(input, clock.monotonic(), clock.now(), clusterClock?.sample())
     const ready = this.#machine.ready()
     if (ready.hangUp !== null) this.#hangUp(input.type === 'close')
     if (ready.dial !== null) this.#dial(ready.dial)

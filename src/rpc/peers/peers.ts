@@ -72,7 +72,7 @@ export class LinkedPeers implements Peers {
     const deadlines = new Deadlines(options.clock.monotonic())
     const handlers = new Handlers()
     const counts = this.#counts
-    this.clocks = new ComparedClocks(options.clock, options.log)
+    this.clocks = new ComparedClocks(options.log)
     this.#context = {
       ...options,
       meters: { raft: new LinkMeters(), deliveries: new LinkMeters(), bulk: new LinkMeters() },
@@ -91,6 +91,7 @@ export class LinkedPeers implements Peers {
     const { node, clock, defer } = options
     this.#probe = new PortProbe(options.transport, clock)
     this.#local = new Local({ node, handlers, deadlines, nowMs: clock.monotonic, defer })
+    if (options.clusterClock !== undefined) this.clocks.synchronize(this, options.clusterClock)
   }
 
   join({ node, address }: PeerAddress): void {
@@ -236,6 +237,7 @@ export class LinkedPeers implements Peers {
     if (this.#closed) return
     this.#flush()
     this.#closed = true
+    this.clocks.stop()
     for (const { links } of this.#peers.values()) for (const link of links.values()) link.close('closed')
     this.#incoming.close()
   }

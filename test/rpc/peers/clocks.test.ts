@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { ClusterClock } from '../../../src/base/cluster-clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { Logger } from '../../../src/base/logging.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
@@ -11,8 +12,8 @@ import { messages } from '../rig.ts'
 const DAYS_MS = 3 * 86_400_000
 const channel = messages('raft')
 
-/** Nodes that send to each other each 100 ms. */
-function nodes(names: readonly string[]) {
+/** Nodes that send to each other each 100 ms. Those in `upgraded` support cluster time; the others act as earlier releases. */
+function nodes(names: readonly string[], upgraded: readonly string[] = []) {
   const world = new World({ seed: 1 })
   const wires = new Wires(world)
   const all = names.map((name) => {
@@ -20,7 +21,9 @@ function nodes(names: readonly string[]) {
     const log: string[] = []
     const note = (_fields: object, message: string) => void log.push(message)
     const logger: Logger = { debug() {}, info: note, warn: note, error: note }
+    const clock = new ClusterClock(process.clock())
     const peers = new LinkedPeers({
+      clusterClock: upgraded.includes(name) ? clock : undefined,
       ...{ cluster: 'sim', node: name as HostId, incarnation: 1, authenticator: secretOf(world, 'secret') },
       ...{ transport: wires.transport(name), clock: process.clock(), random: world.random, log: logger },
       ...{ defer: process.defer(), links: LINK_OPTIONS },
@@ -29,7 +32,7 @@ function nodes(names: readonly string[]) {
     wires.listen(name, (wire) => peers.accept(wire))
     const heard = new Map<string, number>()
     peers.handleMessages(channel, { received: (from) => void heard.set(from, (heard.get(from) ?? 0) + 1) })
-    return { name, process, peers, log, heard, sent: 0 }
+    return { name, process, clock, peers, log, heard, sent: 0 }
   })
   for (const { peers } of all) for (const name of names) peers.join({ node: name as HostId, address: name })
   const send = () => {
@@ -90,4 +93,44 @@ test('clocks that are some seconds apart are no reason to part', () => {
   run(60_000)
   expect(open()).toEqual(['n2', 'n1'])
   expect(all.flatMap(({ log }) => log)).toEqual(['Connected to a node', 'Connected to a node'])
+})
+
+test('a node whose wall clock is days ahead adopts cluster time, keeps its links, and is reported', () => {
+  const { all, run, open } = nodes(['n1', 'n2'], ['n1', 'n2'])
+  const [n1, n2] = [all[0]!, all[1]!]
+  n1.clock.establish()
+  n2.process.skewMs = DAYS_MS
+  run(3_000)
+  expect(Math.abs(n2.clock.now() - n1.process.clock().now())).toBeLessThan(10)
+  expect([...n1.peers.clocks.skewed]).toEqual([['n2', expect.closeTo(DAYS_MS, -2)]])
+  n2.process.skewMs = 0
+  run(3_000)
+  expect(open()).toEqual(['n2', 'n1'])
+  expect(n1.log).toEqual([
+    'Connected to a node',
+    expect.stringContaining('The wall clock of node "n2" is 259200 s ahead of'),
+    'The clock of node "n2" agrees with this one\'s again',
+  ])
+})
+
+test('two nodes that have no cluster time yet link only once one of them has it', () => {
+  const { all, run, open } = nodes(['n1', 'n2'], ['n1', 'n2'])
+  all[1]!.process.skewMs = DAYS_MS
+  run(3_000)
+  expect(open()).toEqual(['', ''])
+  all[0]!.clock.establish()
+  run(10_000)
+  expect(open()).toEqual(['n2', 'n1'])
+  expect(all[1]!.clock.rank).toBe(2)
+})
+
+test('an upgraded node follows the wall clock of an earlier release only while their wall clocks agree', () => {
+  const { all, run, open } = nodes(['n1', 'n2', 'n3'], ['n1'])
+  const [n1, n2, n3] = [all[0]!, all[1]!, all[2]!]
+  n1.process.skewMs = -5_000
+  n3.process.skewMs = DAYS_MS
+  run(5_000)
+  expect(open()).toEqual(['n2', 'n1', ''])
+  expect(Math.abs(n1.clock.now() - n2.process.clock().now())).toBeLessThan(10)
+  expect(n1.peers.clocks.propagate()).toBeNull()
 })

@@ -7,7 +7,7 @@ import { SocketTransport } from '../socket-transport.ts'
 import { Stages } from '../stages.ts'
 import { bridge } from './bridge.ts'
 import { Channel } from './channel.ts'
-import { CHANNEL_FD, decodePort, type Note, type Order } from './messages.ts'
+import { CHANNEL_FD, decodePort, machineMs, type Note, type Order } from './messages.ts'
 
 const nothing = () => {}
 const stagesByListener = new Map<string, Stages>()
@@ -35,7 +35,7 @@ function usePort(text: string): void {
 function serve({ id, listener, acceptedAt }: Extract<Order, { type: 'client' }>, socket: Socket): void {
   socket.on('error', nothing)
   const accepted = {
-    acceptedAtMs: clock.monotonic() - Math.max(0, clock.now() - acceptedAt),
+    acceptedAtMs: clock.monotonic() - Math.max(0, machineMs() - acceptedAt),
     remoteAddress: plainAddress(socket.remoteAddress),
     remotePort: socket.remotePort ?? 0,
     ...{ certificate: null, socket, transport: null },

@@ -17,7 +17,7 @@ export interface Port {
 export type Order =
   /** Before the first client of that listener, and after a change. */
   | { type: 'port'; port: string }
-  /** With its handle, unread. `acceptedAt`: wall clock, which both have in common. */
+  /** With its handle, unread. `acceptedAt` is a reading of {@link machineMs}. */
   | { type: 'client'; id: number; listener: string; acceptedAt: number }
 
 /** Over the channel, with the id of a client, or 0. */
@@ -35,4 +35,9 @@ export function encodePort(port: Port): string {
 
 export function decodePort(text: string): Port {
   return JSON.parse(text, (_key, value) => (value?.type === 'Buffer' ? Buffer.from(value.data) : value))
+}
+
+/** The machine's monotonic clock in ms. Unlike `performance.now`, it has the same origin in every process. */
+export function machineMs(): number {
+  return Number(process.hrtime.bigint() / 1_000n) / 1_000
 }

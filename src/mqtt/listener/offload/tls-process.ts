@@ -5,7 +5,7 @@ import { type Handle, peerOf } from '../handle.ts'
 import { type HandshakeFailure, type Outcome, plainAddress } from '../handshake.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
 import { Channel } from './channel.ts'
-import { CHANNEL_FD, encodePort, type Note, type Order, type Port } from './messages.ts'
+import { CHANNEL_FD, encodePort, machineMs, type Note, type Order, type Port } from './messages.ts'
 import { KIND } from './stream.ts'
 
 const LOOK_MS = 5_000
@@ -121,7 +121,7 @@ export class TlsProcess {
       this.#ports.set(listener, port)
       this.#child.send({ type: 'port', port: encodePort(port) } satisfies Order, () => {})
     }
-    const acceptedAt = this.#clock.now() - (this.#clock.monotonic() - acceptedAtMs)
+    const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
     const order: Order = { type: 'client', id: this.#sentId, listener, acceptedAt }
     this.#child.send(order, handle as unknown as SendHandle, () => {
       letGo(pending)

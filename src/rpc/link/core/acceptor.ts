@@ -1,8 +1,9 @@
 import { Buffer } from 'node:buffer'
 import { unreachable } from '../../../base/assert.ts'
+import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind } from '../../contract.ts'
-import { type ClockVerdict, compareClocks } from './clocks.ts'
+import { type ClockVerdict, judgeClocks } from './clocks.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMeters } from './meters.ts'
@@ -69,7 +70,7 @@ export interface AcceptorReady {
   hangUps: readonly number[]
   lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
   /** What comparing clocks with peers showed that have proven who they are. */
-  clocks: readonly (ClockVerdict & { peer: HostId })[]
+  clocks: readonly { peer: HostId; verdict: ClockVerdict }[]
   /** Bodies that came, in order, and whether they are {@link FramePacket.late}. Answer with `consumed`. */
   bodies: readonly { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
@@ -117,6 +118,7 @@ export class Acceptor {
   #ready: MutableReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
   #wallMs = 0
+  #time: ClockSample | undefined
 
   constructor(options: AcceptorOptions) {
     this.#options = options
@@ -132,9 +134,13 @@ export class Acceptor {
     return this.#connections.size
   }
 
-  /** @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared */
-  step(input: AcceptorInput, nowMs: number, wallMs = 0): void {
+  /**
+   * @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared
+   * @param time cluster time, where this node has a clock for it
+   */
+  step(input: AcceptorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     this.#wallMs = wallMs
+    this.#time = time
     switch (input.type) {
       case 'accepted':
         this.#accept(input.connection, nowMs)
@@ -224,7 +230,8 @@ export class Acceptor {
       stranger.phase = 'challenged'
       stranger.packet = hello
       stranger.hello = Buffer.from(bytes)
-      stranger.challenge = encodeChallenge({ node, incarnation, nonce: authenticator.nonce(), wallMs: this.#wallMs })
+      const nonce = authenticator.nonce()
+      stranger.challenge = encodeChallenge({ node, incarnation, nonce, wallMs: this.#wallMs, time: this.#time })
       this.#ready.writes.push({ connection, bytes: stranger.challenge })
     }
   }
@@ -242,8 +249,8 @@ export class Acceptor {
       this.#violation(connection, hello.kind)
       return
     }
-    const clock = compareClocks(offer.wallMs, this.#wallMs, nowMs - stranger.challengedMs)
-    this.#ready.clocks.push({ peer: hello.node as HostId, ...clock })
+    const clock = judgeClocks({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - stranger.challengedMs)
+    this.#ready.clocks.push({ peer: hello.node as HostId, verdict: clock })
     if (!clock.agree) {
       this.#refuse(connection, 'clock')
       return
@@ -386,7 +393,7 @@ interface MutableReady extends AcceptorReady {
   proven: number[]
   hangUps: number[]
   lost: { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
-  clocks: (ClockVerdict & { peer: HostId })[]
+  clocks: { peer: HostId; verdict: ClockVerdict }[]
   bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
 

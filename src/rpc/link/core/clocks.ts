@@ -1,27 +1,51 @@
+import type { ClockSample } from '../../../base/cluster-clock.ts'
+
 /**
- * How far the wall clocks of two nodes may be apart, in ms. What belongs to users ends by them: a session, a will's delay, a
- * message. NTP keeps them within some ms, and without it they drift by seconds a day: a minute is a clock that nobody looks
- * after, or that was set wrong.
+ * Maximum difference between the wall clocks of two nodes that do not share cluster time, in ms. Such nodes time sessions
+ * and messages by their wall clocks. NTP keeps clocks within milliseconds, so a minute means that one is set wrong.
  */
 export const CLOCKS_APART_MS_MAX = 60_000
 
 /** What a comparison with a peer's wall clock showed. */
-export interface ClockVerdict {
+export interface WallComparison {
   /** False: nothing is exchanged with this peer until they do. */
   agree: boolean
   /** So much is the peer's ahead of this node's at least, in ms; negative: behind. */
   aheadMs: number
 }
 
+/** The clocks of one side of a handshake. */
+export interface ClockReading {
+  wallMs: number
+  /** Absent on earlier releases. */
+  time?: ClockSample | undefined
+}
+
+/** The outcome of comparing clocks in a handshake. */
+export interface ClockVerdict extends WallComparison {
+  peer: ClockReading
+}
+
 /**
  * Compares clocks, both in ms since 1970; 0: not told, as by a node of an older version, which is taken for right.
  * @param peerMs read by the peer at some time within the round trip that has just ended
  */
-export function compareClocks(peerMs: number, wallMs: number, roundTripMs: number): ClockVerdict {
+export function compareClocks(peerMs: number, wallMs: number, roundTripMs: number): WallComparison {
   let aheadMs = 0
   if (peerMs !== 0 && wallMs !== 0) {
     const earliestMs = wallMs - roundTripMs
     aheadMs = peerMs < earliestMs ? peerMs - earliestMs : Math.max(0, peerMs - wallMs)
   }
   return { agree: Math.abs(aheadMs) <= CLOCKS_APART_MS_MAX, aheadMs }
+}
+
+/** Whether both nodes use cluster time after their handshake: both support it, and at least one has it. */
+export function sharesTime(own: ClockSample | undefined, peer: ClockSample | undefined): boolean {
+  return own !== undefined && peer !== undefined && (own.rank > 0 || peer.rank > 0)
+}
+
+/** Decides whether a link may open. The wall clocks matter only between nodes that do not share cluster time. */
+export function judgeClocks(own: ClockReading, { wallMs, time }: ClockReading, roundTripMs: number): ClockVerdict {
+  const { agree, aheadMs } = compareClocks(wallMs, own.wallMs, roundTripMs)
+  return { agree: agree || sharesTime(own.time, time), aheadMs, peer: { wallMs, time } }
 }

@@ -1,9 +1,10 @@
 import { Buffer } from 'node:buffer'
 import { assert, unreachable } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
+import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../../contract.ts'
-import { CLOCKS_APART_MS_MAX, type ClockVerdict, compareClocks } from './clocks.ts'
+import { CLOCKS_APART_MS_MAX, type ClockVerdict, judgeClocks, sharesTime } from './clocks.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMeters } from './meters.ts'
@@ -99,7 +100,8 @@ export class Initiator {
   /** When the hello left: the peer reads its clock after that. */
   #askedMs = 0
   #wallMs = 0
-  #clock: ClockVerdict = { agree: true, aheadMs: 0 }
+  #time: ClockSample | undefined
+  #clock: ClockVerdict = { agree: true, aheadMs: 0, peer: { wallMs: 0 } }
   #closed = false
   #ready: MutableReady = emptyReady()
 
@@ -123,10 +125,14 @@ export class Initiator {
     return this.#phase === 'open' ? this.#session.flow.wakeAtMs : this.#deadlineMs
   }
 
-  /** @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared */
-  step(input: InitiatorInput, nowMs: number, wallMs = 0): void {
+  /**
+   * @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared
+   * @param time cluster time, where this node has a clock for it
+   */
+  step(input: InitiatorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     if (this.#closed) return
     this.#wallMs = wallMs
+    this.#time = time
     switch (input.type) {
       case 'frame':
         this.#session.flow.push(input.frame)
@@ -232,11 +238,12 @@ export class Initiator {
       return
     }
     this.#challenge = Buffer.from(bytes)
-    this.#clock = compareClocks(challenge.wallMs, this.#wallMs, nowMs - this.#askedMs)
+    const own = { wallMs: this.#wallMs, time: this.#time }
+    this.#clock = judgeClocks(own, challenge, nowMs - this.#askedMs)
     this.#offeredIncarnation = challenge.incarnation
     this.#offer = known === null || challenge.incarnation === known ? this.#session : this.#newSession()
     const { id, flow, established } = this.#offer
-    const terms = encodeTerms({ session: id, seen: flow.seen, credit: flow.credit, established, wallMs: this.#wallMs })
+    const terms = encodeTerms({ session: id, seen: flow.seen, credit: flow.credit, established, ...own })
     const proof = this.#options.authenticator.prove(transcript('initiator', this.#hello, this.#challenge, terms))
     this.#phase = 'proof'
     this.#ready.writes.push(encodeSealed('proof', terms, proof))
@@ -287,7 +294,7 @@ export class Initiator {
 
   /** A clock has jumped since the handshake, or drifted: the next one compares them well. This one may have waited for long. */
   #jumped(peerMs: number): boolean {
-    if (peerMs === 0 || this.#wallMs === 0) return false
+    if (peerMs === 0 || this.#wallMs === 0 || sharesTime(this.#time, this.#clock.peer.time)) return false
     return Math.abs(peerMs - this.#wallMs) > CLOCKS_APART_MS_MAX + this.#options.silenceMsMax
   }
 

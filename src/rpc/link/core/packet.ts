@@ -1,4 +1,5 @@
 import { Buffer } from 'node:buffer'
+import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { LinkKind } from '../../contract.ts'
 import { FIXED64, FieldReader, FieldWriter, LENGTH, VARINT } from './protobuf.ts'
 
@@ -43,6 +44,8 @@ export interface ChallengePacket {
   nonce: Buffer
   /** Wall clock, ms since 1970; 0: not told. */
   wallMs: number
+  /** Cluster time. Earlier releases do not send it, and skip it. */
+  time?: ClockSample | undefined
 }
 
 /** The terms that one side offers, and its proof over hello, challenge and terms. */
@@ -63,6 +66,8 @@ export interface Terms {
   established: boolean
   /** Initiator: wall clock, ms since 1970; 0: not told. */
   wallMs: number
+  /** Initiator: as {@link ChallengePacket.time}. */
+  time?: ClockSample | undefined
 }
 
 /** Words on the wire: never renamed. */
@@ -148,6 +153,8 @@ export function encodeChallenge(challenge: Omit<ChallengePacket, 'type'>): Buffe
     .varint(2, challenge.incarnation)
     .bytes(3, challenge.nonce)
     .varint(4, challenge.wallMs)
+    .varint(5, challenge.time?.timeMs ?? 0)
+    .varint(6, challenge.time?.rank ?? 0)
   return new FieldWriter().message(7, message.finish()).finish()
 }
 
@@ -158,6 +165,8 @@ export function encodeTerms(terms: Terms): Buffer {
     .varint(3, terms.credit)
     .varint(4, terms.established ? 1 : 0)
     .varint(5, terms.wallMs)
+    .varint(6, terms.time?.timeMs ?? 0)
+    .varint(7, terms.time?.rank ?? 0)
     .finish()
 }
 
@@ -211,7 +220,12 @@ export function decodeTerms(bytes: Buffer): Terms | null {
     credit: fields.number(3),
     established: fields.number(4) !== 0,
     wallMs: fields.number(5),
+    time: sampleOf(fields.number(6), fields.number(7)),
   }
+}
+
+function sampleOf(timeMs: number, rank: number): ClockSample | undefined {
+  return timeMs === 0 ? undefined : { rank, timeMs }
 }
 
 function decodeHandshake(field: number, bytes: Buffer): Packet | null {
@@ -222,7 +236,8 @@ function decodeHandshake(field: number, bytes: Buffer): Packet | null {
       return decodeHello(fields)
     case 7: {
       const [node, incarnation, wallMs] = [fields.text(1), fields.number(2), fields.number(4)]
-      const challenge = { node, incarnation, nonce: fields.bytes(3), wallMs }
+      const time = sampleOf(fields.number(5), fields.number(6))
+      const challenge = { node, incarnation, nonce: fields.bytes(3), wallMs, time }
       return challenge.nonce.length === NONCE_BYTES ? { type: 'challenge', ...challenge } : null
     }
     case 8:

@@ -1,0 +1,103 @@
+import { readFileSync } from 'node:fs'
+import { rename, writeFile } from 'node:fs/promises'
+import { uptime } from 'node:os'
+import { join } from 'node:path'
+import type { Clock } from '../../base/clock.ts'
+import { CHECKPOINT_MS, type ClockCheckpoint, type MachineTime, resumeClock } from '../../base/clock-checkpoint.ts'
+import { ClusterClock } from '../../base/cluster-clock.ts'
+import type { Logger } from '../../base/logging.ts'
+
+const FILE = 'clock.json'
+
+/** Carries this node's cluster time across restarts, in a checkpoint file in the data directory. */
+export class ClockFile {
+  readonly clock: ClusterClock
+  readonly #file: string
+  readonly #log: Logger
+  readonly #bootId = readBootId()
+  readonly #unwatch: () => void
+  #cancelTimer: () => void = () => {}
+  #written: Promise<void> = Promise.resolve()
+  #isQueued = false
+  #isFailing = false
+
+  constructor(dataPath: string, system: Clock, log: Logger) {
+    this.#file = join(dataPath, FILE)
+    this.#log = log
+    const saved = this.#read()
+    this.clock = new ClusterClock(system, saved === null ? null : resumeClock(saved, this.#machineTime(system)))
+    this.#unwatch = this.clock.watch(() => this.#save())
+    this.#tick()
+  }
+
+  /** Writes the last checkpoint. */
+  async close(): Promise<void> {
+    this.#unwatch()
+    this.#cancelTimer()
+    this.#save()
+    await this.#written
+  }
+
+  #tick(): void {
+    if (this.clock.rank > 0) this.#save()
+    this.#cancelTimer = this.clock.after(CHECKPOINT_MS, () => this.#tick())
+  }
+
+  /** At most one write is in flight, and one more is queued. */
+  #save(): void {
+    if (this.#isQueued) return
+    this.#isQueued = true
+    this.#written = this.#written.then(() => this.#write())
+  }
+
+  async #write(): Promise<void> {
+    this.#isQueued = false
+    // Cluster time is read first, so that a pause between the two readings cannot move it forward.
+    const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
+    try {
+      await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })
+      await rename(`${this.#file}.new`, this.#file)
+      this.#isFailing = false
+    } catch (error) {
+      const message = 'Cannot write the clock checkpoint: after a reboot, sessions and messages may expire late'
+      if (!this.#isFailing) this.#log.warn({ file: this.#file, err: error }, message)
+      this.#isFailing = true
+    }
+  }
+
+  #read(): ClockCheckpoint | null {
+    try {
+      return parseCheckpoint(readFileSync(this.#file, 'utf8'))
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
+      const message = 'Cannot read the clock checkpoint: taking the time from other nodes, or else from the wall clock'
+      this.#log.warn({ file: this.#file, err: error }, message)
+      return null
+    }
+  }
+
+  #machineTime(system: Clock): MachineTime {
+    return { bootId: this.#bootId, uptimeMs: Math.round(uptime() * 1_000), wallMs: system.now() }
+  }
+}
+
+function parseCheckpoint(text: string): ClockCheckpoint {
+  const checkpoint = JSON.parse(text) as ClockCheckpoint
+  const { rank, timeMs, uptimeMs, wallMs, bootId, offsets } = checkpoint
+  const isValid =
+    [rank, timeMs, uptimeMs].every((value) => Number.isSafeInteger(value) && value >= 0) &&
+    Number.isSafeInteger(wallMs) &&
+    typeof bootId === 'string' &&
+    Array.isArray(offsets) &&
+    offsets.every((offset) => Number.isSafeInteger(offset?.untilMs) && Number.isSafeInteger(offset?.offsetMs))
+  if (!isValid) throw new Error('A field is missing or has the wrong type')
+  return checkpoint
+}
+
+function readBootId(): string {
+  try {
+    return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
+  } catch {
+    return ''
+  }
+}
