@@ -1,7 +1,9 @@
+import { FAST_TAKEOVER } from '../kv/lease/index.ts'
+
 /** Feature gate: a QoS 0 message that is forwarded to another node names the queue entry that it must follow. */
 export const QOS0_ORDER = 'qos0-order'
 
 /** Feature gate: clients with a clean session consume from the queue of a shared group. See `store/group.ts`. */
 export const TRANSIENT_MEMBERS = 'transient-members'
 
-export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS]
+export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS, FAST_TAKEOVER]

@@ -304,9 +304,21 @@ describe('a lease that is not renewed', () => {
     expect([[...front.suspended], front.lost]).toEqual([[], []])
   })
 
-  test('closes suspended connections if their range is split, because the child does not inherit a fence', () => {
+  test('keeps a connection in the child of a split suspended until the parent, which knows of any fence, grants too', () => {
     const front = suspendedFront()
     front.landscape = [range('r', 2, undefined, 'h'), range('child', 2, 'h')]
+    front.pass(500)
+    front.asks.splice(0, Number.POSITIVE_INFINITY, ...front.asks.filter((ask) => ask.range === 'child'))
+    front.grant()
+    expect([...front.suspended]).toEqual(['c'])
+    front.pass(500)
+    front.grant()
+    expect([[...front.suspended], front.lost]).toEqual([[], []])
+  })
+
+  test('closes suspended connections if their range was split and merged again, which may have erased a fence', () => {
+    const front = suspendedFront()
+    front.landscape = [range('r', 3)]
     front.pass(250)
     expect(front.lost).toEqual(['c'])
   })

@@ -43,7 +43,7 @@ export class FrontLeases implements LeaseWatch {
   closed = 0
   /** Times that this node found itself fenced. */
   fenced = 0
-  /** Counts splits and merges that closed suspended connections: see {@link #closeSuspendedIn}. */
+  /** Counts splits and merges that closed suspended connections: see {@link #carryOver}. */
   discontinuities = 0
   readonly owners = new Owners()
   /** Routes of this node's subscribers are made again, by a new incarnation. Resolves when all are. */
@@ -58,6 +58,8 @@ export class FrontLeases implements LeaseWatch {
   readonly #entered = new Map<string, number | null>()
   /** The ranges whose connections are suspended. Null: the ranges have changed, so every connection must be checked. */
   #suspended: readonly RangeDescriptor[] | null = null
+  /** Earlier boundaries of ranges, whose keys stay suspended until the range with that id grants a lease again. */
+  #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
   /** The clock's total suspended time at the last tick. */
   #suspendedMs: number
@@ -146,11 +148,11 @@ export class FrontLeases implements LeaseWatch {
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
+    // First, so that a connection that is closed below does not send what it has buffered.
+    this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.doubt().length > 0) this.#closeLost()
     for (const { key } of this.#waiting) this.#machine.soon(rangeOf(this.#spans, key)?.id ?? '')
-    // Before anything is closed, so that a connection does not send what it has buffered on its way out.
-    this.#updateSuspended()
     const { asks, close } = this.#machine.tick(nowMs)
     for (const { range, ask } of asks) this.#ask(range, ask, nowMs)
     if (close.length > 0) this.#closeLost()
@@ -187,7 +189,8 @@ export class FrontLeases implements LeaseWatch {
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
     let untilMs = this.#machine.endsMs()
-    const suspended: RangeDescriptor[] = []
+    this.#unconfirmed = this.#unconfirmed.filter(({ id }) => !this.#isRangeActive(id, nowMs))
+    const suspended = [...this.#unconfirmed]
     for (const range of this.#spans) {
       if (this.#isRangeActive(range.id, nowMs)) untilMs = Math.min(untilMs, this.#machine.activeUntilMs(range.id))
       else suspended.push(range)
@@ -204,15 +207,23 @@ export class FrontLeases implements LeaseWatch {
   }
 
   /**
-   * Closes the suspended connections of ranges that were split or merged. The old range may have fenced this node, and a
-   * lease from the new range does not prove otherwise, because fences are not carried over.
+   * Handles ranges that were split or merged while their connections were suspended. The old range may have fenced this node,
+   * and only the left part of a split or merge keeps its fences. After a single step the connections therefore wait for a
+   * lease from that part. In every other case nothing can prove that they still own their sessions, and they are closed.
    */
-  #closeSuspendedIn(replaced: readonly RangeDescriptor[]): void {
+  #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
-    const lapsed = replaced.filter(({ id }) => !this.#isRangeActive(id, nowMs))
-    if (lapsed.length === 0) return
-    this.discontinuities++
-    this.#close((key) => lapsed.some((range) => within(key, range)))
+    for (const old of before) {
+      const version = after.find(({ id }) => id === old.id)?.epoch.version
+      if (version === old.epoch.version || this.#isRangeActive(old.id, nowMs)) continue
+      const parts = after.filter(({ start }) => within(start ?? FIRST_KEY, old))
+      this.#unconfirmed.push(old)
+      if (version !== undefined && parts.every(({ epoch }) => epoch.version === old.epoch.version + 1)) continue
+      const lost = this.#unconfirmed.filter(({ id }) => id === old.id)
+      this.#unconfirmed = this.#unconfirmed.filter(({ id }) => id !== old.id)
+      this.discontinuities++
+      this.#close((key) => lost.some((range) => within(key, range)))
+    }
   }
 
   #ask(range: string, ask: Ask, nowMs: number): void {
@@ -266,9 +277,7 @@ export class FrontLeases implements LeaseWatch {
     const spans = arrange([...ports.landscape(), ...here()])
     if (spans === null) return
     const before = this.#spans
-    const isKept = ({ id, epoch }: RangeDescriptor) =>
-      spans.some((span) => span.id === id && span.epoch.version === epoch.version)
-    this.#closeSuspendedIn(before.filter((range) => !isKept(range)))
+    this.#carryOver(before, spans)
     this.#spans = spans
     let changed = spans.length !== before.length
     for (const span of spans) {

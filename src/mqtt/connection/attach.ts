@@ -169,6 +169,11 @@ async function attachSession(
     will: connect.will === null ? null : toWill(front, agreement, connect.will),
     client: { user: identity!.user, address: connection.control.info.remoteAddress, protocol: agreement.version },
     limits: queueLimitsOf(settings!),
+    suspend: (isSuspended) => {
+      connection.output.suspend(isSuspended)
+      if (isSuspended) connection.block()
+      else connection.unblock()
+    },
     // The client is to come again, here or elsewhere.
     lost: () => void connection.control.leave(REASON.SERVER_SHUTTING_DOWN, 'This node cannot vouch for the session'),
   }

@@ -489,7 +489,8 @@ export class Connection implements Subscriber {
     if (this.session.state === 'closed') return this.control.answered()
     if (this.version < 5 && reasonCode >= 0x80 && reasonCode !== REASON.NOT_AUTHORIZED) {
       // 3.x cannot say no: without its answer the client sends again after it has connected again.
-      return this.control.end({ type: 'end', reasonCode, reason: 'A publish was not accepted' })
+      const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
+      return this.control.end({ type: 'end', reasonCode: cause, reason: 'A publish was not accepted' })
     }
     this.writeAck(type, packetId, reasonCode)
     this.control.answered()

@@ -141,7 +141,10 @@ export class Control implements Registered, ClaimedConnection {
   /** Gives the session an input and performs what follows. */
   end(input: Input): void {
     const { session } = this.#connection
-    for (const effect of session.step(input, this.#front.clock.monotonic())) {
+    const effects = session.step(input, this.#front.clock.monotonic())
+    // The session may have another owner by now, so only the DISCONNECT is sent.
+    if (session.state === 'closed') this.#connection.output.discardSuspended()
+    for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
         return this.end({ type: 'unsendable', packet: effect.packet.type }) // what follows stands on it

@@ -55,7 +55,9 @@ export class Reports {
   ended(version: ProtocolVersion, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
     const { tenant, clientId, session, front, control } = this.#connection
     const { reasonCode, initiator } = effect
-    const ours = reasonCode === REASON.USE_ANOTHER_SERVER || isTemporaryReason(reasonCode) || front.stopping()
+    // A fault of the broker must not get its clients banned. Overload and a full disk are reported as an exceeded quota.
+    const isFault = isTemporaryReason(reasonCode) || reasonCode === REASON.QUOTA_EXCEEDED
+    const ours = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || front.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !ours
     if (abrupt && front.flapping.disconnected(tenant, clientId, front.clock.monotonic())) {
       front.events.report('client.banned', tenant, clientId, REASON.BANNED, { reason: 'flapping' })

@@ -260,3 +260,18 @@ describe.each(VERSIONS)('with a client of version %i', (version) => {
     expect(client.payloads()).toEqual(['kept'])
   })
 })
+
+test.each(['NO_QUORUM', 'OVERLOADED'] as const)(
+  'a 3.1.1 publisher that is closed for %s is not banned for flapping',
+  async (code) => {
+    const flapping = { enabled: true, disconnectsMax: 1, windowSeconds: 60, banSeconds: 300, clientsMax: 100 }
+    const harness = await new Harness({ options: { flapping } }).start()
+    harness.retain.setError = new BrokerError(code, 'injected')
+    for (let attempt = 0; attempt < 3; attempt++) {
+      const client = await harness.connect({ version: 4, clientId: 'p' })
+      client.publish('a', 'x', { qos: 1, retain: true })
+      expect(await outcomeOf(harness, client)).toBe('close')
+    }
+    expect(harness.eventsOf('client.banned')).toEqual([])
+  },
+)

@@ -1,0 +1,125 @@
+import { rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { connect, type IClientOptions, type MqttClient } from 'mqtt'
+import { expect, onTestFinished, test } from 'vitest'
+import { smallDisk } from '../../kv/engine/small-disk.ts'
+import { accepted } from '../../support/accepted.ts'
+import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+
+// What clients see of a cluster of real processes while it has a temporary fault.
+
+type Nodes = [NodeProcess, NodeProcess, NodeProcess]
+const MIB = 1024 * 1024
+
+interface Client {
+  mqtt: MqttClient
+  payloads: string[]
+}
+
+function open(node: NodeProcess, clientId: string, options: IClientOptions = {}): Client {
+  const url = `mqtt://${node.listener('tcp')}`
+  const mqtt = connect(url, { clientId, protocolVersion: 4, reconnectPeriod: 0, ...options })
+  const payloads: string[] = []
+  mqtt.on('message', (_topic, payload) => payloads.push(String(payload)))
+  onTestFinished(() => void mqtt.end(true))
+  return { mqtt, payloads }
+}
+
+async function connected(node: NodeProcess, clientId: string, options: IClientOptions = {}): Promise<Client> {
+  const client = open(node, clientId, options)
+  await accepted(client.mqtt)
+  return client
+}
+
+function withWill(clientId: string): IClientOptions {
+  return { will: { topic: `status/${clientId}`, payload: Buffer.from(`${clientId} offline`), qos: 1, retain: true } }
+}
+
+async function settled(fleet: Fleet): Promise<Nodes> {
+  await fleet.replicated(3)
+  await eventually(async () => {
+    const { gates } = (await fleet.nodes[0]!.get('/api/v1/gates')) as { gates: { open: boolean }[] }
+    return gates.length > 0 && gates.every(({ open }) => open)
+  }, 'the feature gates are open')
+  return fleet.nodes as Nodes
+}
+
+test('clients of a killed node return before its lease ends; without a quorum, a subscriber is closed and retries', async () => {
+  await using(async (fleet) => {
+    await fleet.star(3)
+    // The first node founded the cluster and leads its ranges.
+    const [a, b, c] = await settled(fleet)
+    const watcher = await connected(c, 'watcher')
+    await watcher.mqtt.subscribeAsync('status/+', { qos: 1 })
+    const devices = [true, false].map((clean) => ({ id: clean ? 'clean' : 'persistent', clean }))
+    for (const { id, clean } of devices) await connected(a, id, { clean, ...withWill(id) })
+
+    await a.kill()
+    const killedMs = performance.now()
+    const reconnect = async ({ id, clean }: (typeof devices)[number]) => {
+      const { mqtt } = await connected(b, id, { clean, ...withWill(id) })
+      const waitedMs = performance.now() - killedMs
+      await mqtt.publishAsync(`status/${id}`, `${id} online`, { qos: 1, retain: true })
+      await mqtt.endAsync()
+      return waitedMs
+    }
+    // The exact bounds are checked in simulated time: see test/world/takeover.test.ts.
+    expect(Math.max(...(await Promise.all(devices.map(reconnect))))).toBeLessThan(9_000)
+    await eventually(async () => watcher.payloads.length >= 4, 'the wills and the new states arrive')
+    for (const { id } of devices) {
+      expect(watcher.payloads.filter((payload) => payload.startsWith(id))).toEqual([`${id} offline`, `${id} online`])
+    }
+
+    await b.kill()
+    const device = open(c, 'device', { reconnectPeriod: 100, resubscribe: false })
+    const granted: unknown[] = []
+    let closes = 0
+    device.mqtt.on('connect', () => device.mqtt.subscribe('status/clean', { qos: 1 }, () => {}))
+    device.mqtt.on('packetreceive', (packet) => packet.cmd === 'suback' && granted.push(...packet.granted))
+    device.mqtt.on('close', () => closes++)
+    await eventually(async () => closes > 0, 'the connection is closed')
+    expect(granted).toEqual([])
+    await Promise.all([a.start(), b.start()])
+    await eventually(async () => device.payloads.includes('clean online'), 'the retained message arrives')
+    expect(new Set(granted)).toEqual(new Set([1]))
+  })
+}, 120_000)
+
+test('with almost full disks, a reader with a will resubscribes and drains its queue', async ({ skip }) => {
+  const disk = smallDisk(200) ?? skip('This user may not mount a tmpfs')
+  await using(async (fleet) => {
+    const onDisk = (name: string) => ['--data', join(disk, name), '--set', 'store.engine=lmdb']
+    const first = fleet.add(onDisk('a'))
+    await first.start()
+    await Promise.all(['b', 'c'].map((name) => fleet.add([...onDisk(name), '--seed', first.address]).start()))
+    const [a, b, c] = await settled(fleet)
+    const options = { clean: false, ...withWill('reader') }
+    const filters = ['queue', '$share/group/jobs']
+    const before = await connected(b, 'reader', options)
+    await before.mqtt.subscribeAsync(filters, { qos: 1 })
+    await before.mqtt.endAsync()
+    const publisher = await connected(a, 'publisher')
+    const payloads = Array.from({ length: 10 }, (_, i) => String(i))
+    for (const [i, payload] of payloads.entries()) {
+      await publisher.mqtt.publishAsync(i < 5 ? 'queue' : 'jobs', payload, { qos: 1 })
+    }
+
+    const { bavail, bsize } = statfsSync(disk)
+    const filler = join(disk, 'filler')
+    writeFileSync(filler, new Uint8Array(bavail * bsize - 30 * MIB))
+    await eventually(
+      async () => fleet.nodes.every(({ said }) => /MiB are free/.test(said)),
+      'all disks are almost full',
+    )
+    const reader = await connected(c, 'reader', options)
+    expect((await reader.mqtt.subscribeAsync(filters, { qos: 1 })).map(({ qos }) => qos)).toEqual([1, 1])
+    await eventually(async () => reader.payloads.length >= 10, 'the queue is delivered')
+    expect(reader.payloads.toSorted()).toEqual(payloads)
+    await eventually(async () => {
+      const queued = await Promise.all(fleet.nodes.map((node) => node.metric('flockmq_inbox_queued_messages')))
+      return queued.every((count) => count === 0)
+    }, 'the acknowledged messages are deleted')
+    expect(reader.mqtt.connected).toBe(true)
+    rmSync(filler)
+  })
+}, 120_000)
