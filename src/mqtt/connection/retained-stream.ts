@@ -17,8 +17,8 @@ const PAGE_BYTES = 128 * 1024
 const QUEUED_MAX = 128
 /** Topics of live messages that are remembered while a stream runs. */
 const LIVE_TOPICS_MAX = 10_000
-/** How long a read or write is retried after temporary failures before the connection is closed. */
-const RETRY_MS_MAX = 10_000
+/** Longest pause between retries of a read or write. They end with the subscription or the connection. */
+const RETRY_DELAY_MS_MAX = 5_000
 
 interface Job {
   filter: string
@@ -31,8 +31,7 @@ interface QueueWrite {
   qos: QoS
   ids: readonly number[]
   job: Job
-  /** End of the retries, on the monotonic clock. */
-  untilMs: number
+  failures: number
 }
 
 interface Queued {
@@ -47,8 +46,8 @@ interface Queued {
  * A persistent session's subscription stays marked pending until all was sent: where the connection ends before, the next
  * one begins anew.
  *
- * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried while live
- * messages keep flowing. If the failure lasts, the connection is closed, and the next one gets the retained messages.
+ * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried until it
+ * works, while live messages keep flowing. Closing the connection would only take those away too.
  */
 export class RetainedStream {
   readonly #connection: Connection
@@ -173,24 +172,29 @@ export class RetainedStream {
     this.#idle()
   }
 
+  /** Gives up on a filter. After a temporary failure the connection is closed, and the next one gets the messages. */
   #failed(filter: string, error: unknown): void {
-    const { front, control, tenant, clientId } = this.#connection
+    this.#report(filter, error)
+    if (!isTemporary(error)) this.#owed.delete(filter)
+    else void this.#connection.control.leave(failureReason(error), 'Retained messages are not available now')
+  }
+
+  #report(filter: string, error: unknown): void {
+    const { front, tenant, clientId } = this.#connection
     const message = error instanceof Error ? error.message : String(error)
     front.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
-    if (isTemporary(error)) void control.leave(failureReason(error), 'Retained messages are not available now')
-    else this.#owed.delete(filter)
   }
 
   async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
     const { front, tenant } = this.#connection
-    const untilMs = front.clock.monotonic() + RETRY_MS_MAX
-    while (this.#isWanted(job)) {
+    for (let failures = 1; this.#isWanted(job); failures++) {
       try {
         return await front.retain.match(tenant, job.filter, request)
       } catch (error) {
-        if (!isTemporary(error) || front.clock.monotonic() >= untilMs) throw error
+        if (!(error instanceof BrokerError && isTemporary(error))) throw error
+        if (failures === 1) this.#report(job.filter, error)
       }
-      await new Promise<void>((resolve) => void front.clock.after(RETRY_DELAY_MS, resolve))
+      await new Promise<void>((resolve) => void front.clock.after(retryDelayMs(failures), resolve))
     }
     return { messages: [], next: null }
   }
@@ -253,7 +257,7 @@ export class RetainedStream {
     const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
     if (qos > 0 && control.persistent) {
       if (this.#retrying > 0 || this.#waiting.length >= QUEUED_MAX) return false
-      this.#enqueue({ message, qos, ids, job, untilMs: connection.front.clock.monotonic() + RETRY_MS_MAX })
+      this.#enqueue({ message, qos, ids, job, failures: 0 })
       return true
     }
     if (output.waitingBytes > connection.outputBytesMax / 4) return false
@@ -280,9 +284,10 @@ export class RetainedStream {
     if (!this.#isWanted(write.job)) return
     const { clock } = this.#connection.front
     const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
-    if (!isUnapplied || clock.monotonic() >= write.untilMs) return this.#failed(write.job.filter, error)
+    if (!isUnapplied) return this.#failed(write.job.filter, error)
+    if (++write.failures === 1) this.#report(write.job.filter, error)
     this.#retrying++
-    clock.after(RETRY_DELAY_MS, () => {
+    clock.after(retryDelayMs(write.failures), () => {
       this.#retrying--
       if (this.#isWanted(write.job) && !this.#isOld(write.message)) return this.#enqueue(write)
       this.wake()
@@ -313,6 +318,10 @@ export class RetainedStream {
     if (control.persistent) front.inbox.confirm(control.owner!, [...this.#owed])
     this.#owed.clear()
   }
+}
+
+function retryDelayMs(failures: number): number {
+  return Math.min(failures * RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
 }
 
 function nameOf({ topic, timestamp }: Message): string {

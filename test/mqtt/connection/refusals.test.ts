@@ -11,8 +11,8 @@ import { type Client, Harness } from './harness.ts'
 const CODES = Object.keys(ERRORS) as ErrorCode[]
 const TEMPORARY = CODES.filter((code) => ERRORS[code].temporary)
 const VERSIONS: readonly ProtocolVersion[] = [3, 4, 5]
-/** Longer than every retry. */
-const WAIT_SECONDS = 12
+/** Longer than the pause before any retry or close. */
+const WAIT_SECONDS = 6
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -80,21 +80,6 @@ const REQUESTS: Record<string, [mqtt5: RegExp, request: Request]> = {
       failRoutes(harness, error)
       sendSubscribe(client)
       return client
-    },
-  ],
-  'reading retained messages': [
-    /^disconnect 8[9b], close$/,
-    async (harness, version, error) => {
-      harness.retain.matchError = error
-      return harness.subscriber('a', 1, { version })
-    },
-  ],
-  'queueing retained messages': [
-    /^disconnect 8[9b], close$/,
-    async (harness, version, error) => {
-      harness.retain.topics.set('a', messageOf({ topic: 'a', qos: 1, retain: true }))
-      harness.inbox.insertError = error
-      return harness.subscriber('a', 1, persistent(version))
     },
   ],
   UNSUBSCRIBE: [
@@ -249,15 +234,34 @@ describe.each(VERSIONS)('with a client of version %i', (version) => {
     expect(harness.eventsOf('client.banned')).toEqual([])
   })
 
-  test('retained messages arrive on the same connection after a short failure', async () => {
-    const harness = await new Harness().start()
-    harness.retain.topics.set('a', messageOf({ topic: 'a', payload: 'kept', qos: 1, retain: true }))
-    harness.retain.matchError = new BrokerError('NO_QUORUM', 'injected')
-    const client = await harness.subscriber('a', 1, { version })
-    await harness.settle()
-    harness.retain.matchError = null
-    expect(await outcomeOf(harness, client)).toBe('publish 0')
-    expect(client.payloads()).toEqual(['kept'])
+  test('retained messages that cannot be read are sent later, and live ones are not interrupted', async () => {
+    for (const code of TEMPORARY) {
+      const harness = await new Harness().start()
+      harness.retain.topics.set('a/1', messageOf({ topic: 'a/1', payload: 'retained', qos: 1, retain: true }))
+      harness.retain.matchError = new BrokerError(code, 'injected')
+      const client = await harness.subscriber('a/+', 1, { version })
+      client.publish('a/2', 'live')
+      expect(await outcomeOf(harness, client), code).toBe('publish 0')
+      harness.retain.matchError = null
+      expect(await outcomeOf(harness, client), code).toBe('publish 0, publish 0')
+      expect(client.payloads()).toEqual(['live', 'retained'])
+      expect(harness.eventsOf('retain.failed')).toHaveLength(1)
+    }
+  })
+
+  test('a retained message that cannot be queued is retried, or the connection is closed if it may be queued', async () => {
+    for (const code of TEMPORARY) {
+      const harness = await new Harness().start()
+      harness.retain.topics.set('a', messageOf({ topic: 'a', qos: 1, retain: true }))
+      harness.inbox.insertError = new BrokerError(code, 'injected')
+      const outcome = await outcomeOf(harness, await harness.subscriber('a', 1, persistent(version)))
+      const isRetried = ERRORS[code].retry === 'always'
+      expect([outcome.replace('8b', '89'), harness.inbox.inserted.length > 1], code).toEqual([
+        isRetried ? '' : closed,
+        isRetried,
+      ])
+      expect(harness.inbox.sessions.get('default/p')!.subscriptions.get('a')!.pending).toBe(true)
+    }
   })
 })
 
