@@ -59,10 +59,10 @@ export class Caller {
   publish(
     topic: string,
     payload: string,
-    options: Partial<Pick<IPublishPacket, 'retain' | 'properties'>> & { qos?: 1 | 2 } = {},
+    options: Partial<Pick<IPublishPacket, 'retain' | 'properties' | 'dup' | 'messageId'>> & { qos?: 1 | 2 } = {},
   ) {
-    const { qos = 1, retain = false, properties = {} } = options
-    return this.#ask({ cmd: 'publish', messageId: ++this.#lastId, topic, payload, qos, retain, dup: false, properties })
+    const { qos = 1, retain = false, dup = false, properties = {}, messageId = ++this.#lastId } = options
+    return this.#ask({ cmd: 'publish', messageId, topic, payload, qos, retain, dup, properties })
   }
 
   send(packet: Packet): void {
