@@ -4,7 +4,7 @@ import type { Logger } from '../base/logging.ts'
 const WINDOW_MS = 10_000
 /** Warnings of one kind in that time. */
 const LINES_MAX = 10
-/** Above this many kinds, further ones are told apart by their text only. */
+/** Above this many kinds, further ones are distinguished by their text only. */
 const KINDS_MAX = 100
 
 interface Window {
