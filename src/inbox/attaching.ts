@@ -72,12 +72,17 @@ export class Attaching {
     connecting: Connecting,
   ): Promise<AttachedAnswer> {
     const { key, connection } = command
-    const { lost = () => {}, suspend = () => {} } = connecting
-    await leases.ready(key, ANSWER_MS)
+    const { clock, ranges } = this.#options
+    const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
+    const startMs = clock.monotonic() - waitedMs
+    await leases.ready(key, Math.max(ANSWER_MS_MIN, ANSWER_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
-    leases.owners.settleSession(nameOf(key), this.#options.ranges, nodeIncarnation)
-    const answer = await this.#whenFree({ ...command, nodeIncarnation }, connecting)
-    leases.look(this.#options.clock.monotonic())
+    leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
+    const answer = await this.#whenFree(
+      { ...command, nodeIncarnation },
+      { ...connecting, waitedMs: clock.monotonic() - startMs },
+    )
+    leases.look(clock.monotonic())
     if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {
       leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
       return answer

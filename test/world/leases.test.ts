@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { NodeHolder, NodeLeader } from '../../src/kv/lease/index.ts'
+import { NodeHolder, NodeLeader, Takeovers } from '../../src/kv/lease/index.ts'
 import { seeds } from '../sim/seeds.ts'
 import { LONG, type Plan } from './plan.ts'
 import { type Counts, run } from './run.ts'
@@ -43,6 +43,7 @@ test(
   async () => {
     vi.spyOn(NodeHolder.prototype, 'holds').mockReturnValue(true)
     vi.spyOn(NodeHolder.prototype, 'endsMs').mockReturnValue(Number.POSITIVE_INFINITY)
+    vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
     const { tick } = NodeHolder.prototype
     vi.spyOn(NodeHolder.prototype, 'tick').mockImplementation(function (this: NodeHolder, nowMs) {
       return { ...tick.call(this, nowMs), close: [] }
@@ -55,6 +56,9 @@ test(
 test(
   'a leader that fences nodes whose leases run is caught: wills fire while their connections act',
   async () => {
+    // Without early fencing and suspension, as in the previous release. Suspension alone would hide most of this bug.
+    vi.spyOn(Takeovers.prototype, 'takeDue').mockReturnValue([])
+    vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
     const { toFence } = NodeLeader.prototype
     vi.spyOn(NodeLeader.prototype, 'toFence').mockImplementation(function (this: NodeLeader, nowMs) {
       return toFence.call(this, nowMs + 8_500)

@@ -16,6 +16,7 @@ const SUCCESS = 0
 /** Implementation specific error: try again later. */
 const NOT_NOW = 0x83
 const SERVER_UNAVAILABLE = 0x88
+const SERVER_BUSY = 0x89
 
 const reason = Network.whyNot()
 const fleet = new Fleet(TOKEN)
@@ -57,7 +58,11 @@ async function client(node: number, clientId: string, fields: Parameters<Talker[
 let packetId = 0
 
 /** Sends, and gives the reason code of the answer and how long it took, ms. */
-async function ask(talker: Talker, packet: Packet, answer: 'puback' | 'suback' | 'connack'): Promise<[number, number]> {
+async function ask(
+  talker: Talker,
+  packet: Packet,
+  answer: 'puback' | 'suback' | 'disconnect',
+): Promise<[number, number]> {
   const beganMs = performance.now()
   talker.send(packet)
   const got = (await talker.expect(answer)) as { reasonCode?: number; granted?: (number | object)[] }
@@ -90,6 +95,7 @@ test.skipIf(reason !== null)(
     await local.subscribe('here', 1)
     const [majority, minority] = [await client(1, 'majority', TRANSIENT), await client(2, 'minority', TRANSIENT)]
     const wanderer = await client(2, 'wanderer')
+    const subscriber = await client(2, 'subscriber', TRANSIENT)
 
     for (const other of [0, 1]) {
       network.cut(2, other)
@@ -105,7 +111,7 @@ test.skipIf(reason !== null)(
     const [publishCode, publishMs] = await publish(minority, 'kept/second')
     const subscriptions = [{ topic: 'new', qos: 1 as const }]
     const subscribe = { cmd: 'subscribe', messageId: 9, subscriptions } as const
-    const [subscribeCode, subscribeMs] = await ask(minority, subscribe, 'suback')
+    const [subscribeCode, subscribeMs] = await ask(subscriber, subscribe, 'disconnect')
     const late = new Talker(
       dialTcp(() => MQTT_PORT, network.address(2)),
       untilReal,
@@ -113,7 +119,7 @@ test.skipIf(reason !== null)(
     const lateMs = performance.now()
     const { reasonCode: connectCode } = await late.connect('late')
     const connectMs = performance.now() - lateMs
-    expect([publishCode, subscribeCode, connectCode]).toEqual([NOT_NOW, NOT_NOW, SERVER_UNAVAILABLE])
+    expect([publishCode, subscribeCode, connectCode]).toEqual([NOT_NOW, SERVER_BUSY, SERVER_UNAVAILABLE])
     await eventually(async () => !(await isReady(fleet.nodes[2]!)), 'balancers are told to leave it alone')
     // Its session goes on where the majority is.
     const again = await client(0, 'wanderer')
