@@ -2,7 +2,13 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type DecommissionPlan, decommissionPlan, type Landscape, type Rules } from '../../kv/balance/index.ts'
+import {
+  type DecommissionPlan,
+  decommissionPlan,
+  type Landscape,
+  type Rules,
+  type StoreView,
+} from '../../kv/balance/index.ts'
 import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
 import { Forgotten } from './forgotten.ts'
 import type { MetaRanges } from './founding.ts'
@@ -45,9 +51,9 @@ const FORGOTTEN_MS = 3_600_000
 /** From so many on, all that are dead do, after this time: such as a container without a disk that starts again and again. */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
-/** How long to wait for the local copy of the meta range to apply a write, and how often to check. */
-const APPLY_MS_MAX = 5_000
-const APPLY_POLL_MS = 20
+/** How long to wait for an election, or for the local copy of the meta range to apply a write, and how often to check. */
+const WAIT_MS_MAX = 5_000
+const WAIT_POLL_MS = 100
 /** Maximum ranges that an error message lists. */
 const LISTED_MAX = 5
 /** All records lie in one range. */
@@ -103,15 +109,15 @@ export class Departure {
   async begin(nameOrId: string, yes: boolean): Promise<DepartureInfo> {
     const { id } = this.info(nameOrId)
     const unreachable = (await this.#options.unreachable?.()) ?? []
-    const info = this.info(nameOrId, unreachable)
+    const info = await this.#afterElections(nameOrId, unreachable)
     if (info.plan === null) return info
     const refusal = refusalOf(info, yes || info.state === 'leaving')
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
     // Concurrent decommissions each passed the check without the other. The one that was committed later now sees both.
-    await this.#untilApplied(id)
-    const conflict = refusalOf(this.info(nameOrId, unreachable), yes)
+    await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
+    const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
     await this.#write({ type: 'leave', host: id, leaving: false }, info.node)
     throw new BrokerError('CONFLICT', conflict)
@@ -124,11 +130,21 @@ export class Departure {
     return { ...info, state: 'member' }
   }
 
-  async #untilApplied(host: HostId): Promise<void> {
-    const { state, clock } = this.#options
-    const untilMs = clock.monotonic() + APPLY_MS_MAX
-    while (state().members.get(host)?.leaving === false && clock.monotonic() < untilMs) {
-      await new Promise<void>((resolve) => void clock.after(APPLY_POLL_MS, resolve))
+  /** A range also has no leader for a moment during an election or a handover, which is no reason to refuse. */
+  async #afterElections(nameOrId: string, unreachable: readonly string[]): Promise<DepartureInfo> {
+    await this.#waitWhile(() => {
+      const { plan } = this.info(nameOrId, unreachable)
+      if (plan === null || plan.refused.length === 0 || plan.restart.length > 0) return false
+      return this.#options.landscape().ranges.some(({ leaderStore }) => leaderStore === null)
+    })
+    return this.info(nameOrId, unreachable)
+  }
+
+  async #waitWhile(condition: () => boolean): Promise<void> {
+    const { clock } = this.#options
+    const untilMs = clock.monotonic() + WAIT_MS_MAX
+    while (condition() && clock.monotonic() < untilMs) {
+      await new Promise<void>((resolve) => void clock.after(WAIT_POLL_MS, resolve))
     }
   }
 
@@ -205,11 +221,13 @@ export class Departure {
   }
 
   #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {
-    const { rules, clock } = this.#options
+    const { rules, state, clock } = this.#options
     const landscape = this.#options.landscape()
     const stores = landscape.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
+    // After `recover`, a lost node is still a member, but neither gossip nor any range names it.
+    if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
     return decommissionPlan({ ...landscape, stores }, clock.now(), rules(), host)
   }
 
@@ -219,6 +237,21 @@ export class Departure {
     const remaining = plan.remaining.map((each) => ({ ...each, waits: names.inText(each.waits) }))
     const restart = plan.restart.map((id) => names.of(id)).sort()
     return { ...plan, restart, refused: named(plan.refused), warnings: named(plan.warnings), remaining }
+  }
+}
+
+function forgottenStore(id: string): StoreView {
+  return {
+    id,
+    zone: '',
+    alive: false,
+    deadForMs: 0,
+    decommissioning: false,
+    draining: false,
+    roles: [],
+    freeBytes: 0,
+    diskBytes: 0,
+    full: false,
   }
 }
 

@@ -26,7 +26,15 @@ function world(leadsMeta = false) {
     if (command.type === 'gone') state.apply({ type: 'gone', gone: { host: command.host, goneMs: 0 } })
     return { type: 'done', revision: 1 }
   }
-  const view = { on: ['A', 'B', 'C'], hosts: HOSTS, dead: [] as string[], deadForMs: 0, held: 1, heard: true }
+  const view = {
+    on: ['A', 'B', 'C'],
+    hosts: HOSTS,
+    dead: [] as string[],
+    deadForMs: 0,
+    held: 1,
+    heard: true,
+    led: true,
+  }
   const landscape = (): Landscape => ({
     self: null,
     stores: view.hosts.map((id) => ({
@@ -52,7 +60,14 @@ function world(leadsMeta = false) {
               },
               replicas: view.on.map((store, at) => ({ store, replica: at + 1, role: 'voter' as const })),
             },
-            ...{ leaderStore: view.on[0]!, sizeBytes: 0, writeLoad: 0, queryLoad: 0, splitHint: null, middleKey: null },
+            ...{
+              leaderStore: view.led ? view.on[0]! : null,
+              sizeBytes: 0,
+              writeLoad: 0,
+              queryLoad: 0,
+              splitHint: null,
+              middleKey: null,
+            },
             ...{ lag: Object.fromEntries(view.on.map((id) => [id, 0])), busy: false, changedForMs: 1e9, ledForMs: 1e9 },
           },
         ],
@@ -192,3 +207,25 @@ test.each([
     expect(departed()).toBe(false)
   },
 )
+
+test('a decommission waits for an election, and is refused if no leader emerges', async () => {
+  const { departure, view, time } = world()
+  view.led = false
+  const refusal = await time.resolve(departure.begin('nB', true).catch((error: Error) => error.message))
+  expect(refusal).toBe('Cannot decommission nB: range "inbox-1" has no leader: its replicas cannot change')
+  time.clock.after(1_000, () => {
+    view.led = true
+  })
+  expect(await time.resolve(departure.begin('nB', true))).toMatchObject({ state: 'leaving' })
+})
+
+test('a member that neither gossip nor any range names can be decommissioned by its id', async () => {
+  const { departure, state, time } = world(true)
+  state.apply({
+    type: 'member',
+    member: { host: 'F' as HostId, incarnation: 1, fenced: false, features: [], leaving: false },
+  })
+  expect(await departure.begin('F', false)).toMatchObject({ state: 'leaving' })
+  await time.run(10_000)
+  expect(state.gone.has('F')).toBe(true)
+})
