@@ -23,6 +23,8 @@ export interface DeviceOptions {
   /** Messages in flight that it takes. */
   receiveMaximum: number
   keepAliveSeconds: number
+  /** It uses a packet id again as soon as the broker has acknowledged or refused it. */
+  reusesPacketIds?: boolean
 }
 
 /** A filter of the session, as the broker confirmed it. */
@@ -56,6 +58,7 @@ export class Device {
   readonly persistent: boolean
   readonly receiveMaximum: number
   readonly keepAliveSeconds: number
+  readonly #reusesPacketIds: boolean
   session: SessionState
   /** All sessions that it had, the last one last. */
   readonly sessions: SessionState[]
@@ -88,6 +91,7 @@ export class Device {
     this.persistent = persistent
     this.receiveMaximum = version === 5 ? receiveMaximum : 65_535
     this.keepAliveSeconds = keepAliveSeconds
+    this.#reusesPacketIds = options.reusesPacketIds ?? false
     this.session = new SessionState(this.name, ledger)
     this.sessions = [this.session]
   }
@@ -145,7 +149,7 @@ export class Device {
     // Of a session that begins anew the old connection knows nothing: packet ids would meet there.
     if (!this.connected || this.#beginsAnew || outgoing.length >= OUTGOING_MAX) return false
     const publish = this.ledger.add({ ...fields, tenant: this.tenant, publisher: this.name, will: false })
-    const id = fields.qos === 0 ? 0 : this.session.nextId()
+    const id = fields.qos === 0 ? 0 : this.#reusesPacketIds ? this.session.lowestFreeId() : this.session.nextId()
     if (fields.qos > 0) outgoing.push({ id, publish, state: 'sent' })
     else publish.outcome = 'unknown'
     this.#send({ id, publish, state: 'sent' }, false)

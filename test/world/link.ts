@@ -120,7 +120,7 @@ export class Link {
     this.ended = how === 'silent' ? 'cut' : how === 'will' && this.device.version === 4 ? 'disconnect' : how
     this.endedMs = this.device.ledger.nowMs
     if (how === 'disconnect' || how === 'will') {
-      this.withdrewWill = this.state === 'open' && this.ended === 'disconnect'
+      this.withdrewWill = this.state === 'open' && this.#line!.open && this.ended === 'disconnect'
       if (this.state === 'open') this.send({ cmd: 'disconnect', reasonCode: how === 'will' ? 4 : 0 } as Packet)
       this.#line!.end()
       this.#closed()

@@ -94,6 +94,7 @@ export class Person {
       version: random.below(4) === 0 ? 4 : 5,
       receiveMaximum: oneOf(random, [2, 5, 20]),
       keepAliveSeconds: oneOf(random, [0, 2, 10]),
+      reusesPacketIds: random.below(2) === 0,
     })
     this.device.onConnected = (link) => this.#connected(link)
     this.device.onLost = (link) => this.#lost(link)

@@ -56,8 +56,15 @@ export class SessionState {
     return this.#seen
   }
 
+  /** The lowest packet id that is free, as some client libraries choose it. These never reach the range of {@link nextId}. */
+  lowestFreeId(): number {
+    let free = 1
+    while (this.outgoing.some(({ id }) => id === free)) free++
+    return free
+  }
+
   nextId(): number {
-    do this.#lastId = (this.#lastId % 60_000) + 1
+    do this.#lastId = Math.max(100, (this.#lastId % 60_000) + 1)
     while (this.outgoing.some(({ id }) => id === this.#lastId))
     return this.#lastId
   }
