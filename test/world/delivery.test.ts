@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Wills } from '../../src/node/wills.ts'
 import { Caller, connected, KEPT } from './caller.ts'
 import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Machine } from './node.ts'
@@ -28,6 +29,18 @@ test.each(SCENARIOS)('scenario %s holds for random nodes, QoS levels and session
     await expect(it.world.resolve(scenario[name]())).resolves.toBeUndefined()
     scenario.end()
   }
+})
+
+test('the first message of a connection follows the previous will, also when publishing the will is slow', async () => {
+  const it = await cluster(9)
+  const { publishWill } = Wills.prototype
+  const slow = vi.spyOn(Wills.prototype, 'publishWill').mockImplementation(async function (this: Wills, ...will) {
+    await new Promise<void>((resolve) => void it.world.clock.after(200, resolve))
+    await publishWill.apply(this, will)
+  })
+  onTestFinished(() => slow.mockRestore())
+  for (let round = 0; round < 6; round++) await it.world.resolve(new Scenario(it, `will${round}`).will())
+  expect(slow).toHaveBeenCalledTimes(18)
 })
 
 test('a QoS 1 message does not overtake the QoS 0 message that its publisher sent just before', async () => {
