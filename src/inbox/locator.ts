@@ -11,12 +11,14 @@ export interface Lookup extends InboxRef {
 
 /** Maximum inboxes in one query: about 2 ms of reads on the range leader. */
 const BATCH_MAX = 256
-/** A QoS 0 message does not wait longer than this for a range that is electing a leader or has no quorum. */
+/** Deadline of one read. A QoS 0 message does not wait long for a range that is electing a leader or has no quorum. */
 const DEADLINE_MS = 1_000
 
 /**
  * Finds the nodes that sessions and group members are connected to. Each result comes from a linearizable read that started
  * after the request, and nothing is cached. The lookups of one event loop turn share one query per range.
+ *
+ * If that read times out, as during an election or a slow merge, a second one accepts the state of the nearest replica.
  */
 export class Locator {
   readonly #ranges: InboxRanges
@@ -53,22 +55,25 @@ export class Locator {
     return this.#ranges.leader(key) === '' ? '' : this.#ranges.locate(key).id
   }
 
-  #query(lookups: readonly Lookup[]): void {
+  #query(lookups: readonly Lookup[], linearizable = true): void {
     for (const lookup of lookups) lookup.reading()
     const [first, ...others] = lookups.map(({ key, incarnation }) => ({ key, incarnation }))
     const { key, incarnation } = first!
-    this.#ranges.query(key, { type: 'qos0', key, incarnation, others }, { deadlineMs: DEADLINE_MS }).then(
+    const options = { deadlineMs: DEADLINE_MS, linearizable, here: !linearizable }
+    this.#ranges.query(key, { type: 'qos0', key, incarnation, others }, options).then(
       (answer) => {
         const locations = locationsIn(answer)
         for (const [i, lookup] of lookups.entries()) {
           const location = locations[i] ?? null
           // The inbox is in another range since a split, or the leader runs a release that answers only for the first one.
-          if (location === null) this.#query([lookup])
-          else lookup.located(location)
+          if (location === null) this.#query([lookup], linearizable)
+          // A lagging replica may not know the session yet, and `absent` would remove its routes.
+          else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
         this.#answered()
       },
       () => {
+        if (linearizable) return this.#query(lookups, false)
         for (const lookup of lookups) lookup.located(null)
         this.#answered()
       },

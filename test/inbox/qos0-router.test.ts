@@ -78,7 +78,17 @@ test('a session on this node receives QoS 0 although the lookup fails', async ()
   const client = world.open(owner)
   expect(await world.insert('m', [owner], 0)).toEqual(['ok'])
   await world.settle()
-  expect([lookups.length, client.seen]).toEqual([1, ['m']])
+  expect([lookups.length, client.seen]).toEqual([2, ['m']])
+})
+
+test('the nearest replica is read when the linearizable read fails, but cannot declare a session absent', async () => {
+  const world = new World()
+  const [owner] = await offline(world, ['c'], true)
+  const lookups: Query[] = watchLookups(world, (query) =>
+    lookups.length === 1 ? Promise.reject(new BrokerError('TIMEOUT', 'The range is being merged')) : query,
+  )
+  const missing = { ...owner!, inbox: 'd' as Owner['inbox'] }
+  expect(await world.insert('m', [owner!, missing], 0)).toEqual(['ok', 'dropped'])
 })
 
 test('a tenant has at most 64 MiB waiting for lookups', async () => {
