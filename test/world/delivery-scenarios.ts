@@ -54,7 +54,7 @@ export class Scenario {
     }
   }
 
-  /** No message overtakes one that was acknowledged before it was sent, whoever published the two. */
+  /** No message overtakes one that was acknowledged before it was sent, also from another publisher. */
   async order(): Promise<void> {
     const isPersistent = this.#choose('persistent', [true, false])
     // Without a queue, an unordered group promises no order.

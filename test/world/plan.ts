@@ -36,6 +36,8 @@ export interface Plan {
   actMs: number
   /** Where the ranges of sessions are cut before it begins. */
   splits: readonly string[]
+  /** Whether delivery scenarios run next to the workload. By default they do unless the caller chooses the faults. */
+  probes: boolean
 }
 
 /** Nodes are away for longer than a node lease runs, more often than not. */
@@ -89,6 +91,7 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
     nodes: oneOf(random, [3, 3, 3, 4, 5]),
     durationMs: 4_000 + random.below(5_000),
     patience: 1,
+    probes: given.meanMs === undefined,
     meanMs,
     delayMsMax: oneOf(random, [2, 5, 20]),
     actMs: oneOf(random, [150, 250, 400]),

@@ -5,6 +5,7 @@ import { Faults } from './faults.ts'
 import { Ledger, type Publish, Violation } from './ledger.ts'
 import { people } from './people.ts'
 import { type Plan, planOf } from './plan.ts'
+import { Probes } from './probes.ts'
 import { TimeCheck } from './time-check.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -58,13 +59,15 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   const checks = new Checks(it, ledger, faults, devices)
   it.hasUserData = true
   const time = new TimeCheck(it)
+  const probes = plan.probes ? new Probes(it, ledger, faults) : null
   await world.run(plan.durationMs)
+  probes?.stop()
   faults.calm()
   for (const person of all) person.settle()
   await within(it, settleMsMax, () => {
     const restless = all.find(({ settled }) => !settled)
     if (restless !== undefined) return `${restless.device.name} is not settled`
-    return checks.missing()
+    return checks.missing() ?? probes?.missing() ?? null
   })
   checks.tooMuch()
   await within(it, settleMsMax, () => time.wrong())
