@@ -16,13 +16,17 @@ const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
 
 const NODE = 'node --max-semi-space-size=32 --initial-heap-size=256'
+/** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
+const KEEP_VARIABLES = `LAUNCHER_FLOCKMQ_VARIABLES="$(exec 2>/dev/null; grep -z '^FLOCKMQ_[^=]*[^A-Za-z0-9_=][^=]*=' /proc/$$/environ | base64)"`
 /**
  * The first lines of build/main.js. V8 accepts the heap flags only at startup, and BusyBox has no `env -S` to pass them
  * in a shebang. So the second line is both a shell command that starts Node.js and a JavaScript no-op. Windows has no
  * /bin/sh: there, npm copies the flags from the shebang into its own launcher.
  */
 const LAUNCHER =
-  process.platform === 'win32' ? `#!/usr/bin/env -S ${NODE}` : `#!/bin/sh\n':' //; exec ${NODE} -- "$0" "$@"`
+  process.platform === 'win32'
+    ? `#!/usr/bin/env -S ${NODE}`
+    : `#!/bin/sh\n':' //; ${KEEP_VARIABLES} exec ${NODE} -- "$0" "$@"`
 
 const { output } = await build({
   input: { main: 'src/main.ts', ...PROCESSES, ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.js`])) },

@@ -1,5 +1,14 @@
 import { run } from './node/cli/index.ts'
 
+// Restores the variables that the shell launcher would drop: see .build.js.
+for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')
+  .toString()
+  .split('\0')) {
+  const at = entry.indexOf('=')
+  if (at > 0) process.env[entry.slice(0, at)] = entry.slice(at + 1)
+}
+delete process.env.LAUNCHER_FLOCKMQ_VARIABLES
+
 // The reader of a pipe may go away early, as `head` does: nothing is wrong then.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code === 'EPIPE') process.exit(0)

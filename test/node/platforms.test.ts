@@ -48,6 +48,12 @@ test.skipIf(!hasBusybox && !process.env.CI)(
   },
 )
 
+test('the launcher keeps variables with a hyphen in their names', async () => {
+  const env = { ...process.env, 'FLOCKMQ_MQTT_LISTENERS_MY-LAN_PORT': '1999' }
+  const output = execFileSync(await builtMain(), ['config', 'print'], { env, encoding: 'utf8', cwd: root })
+  expect(output).toMatch(/my-lan:.*port: 1999/s)
+})
+
 test('a node starts and passwd works where a directory cannot be synced, as on Windows', async () => {
   const preload = failingFsync(IS_DIRECTORY, 'EPERM')
   const node = await spawnCli(startArgs('windows', 'lmdb'), { preload })
