@@ -1,3 +1,5 @@
+import { ClusterClock } from '../../src/base/cluster-clock.ts'
+import { HybridClock } from '../../src/base/hlc.ts'
 import { DistClient } from '../../src/dist/client.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
@@ -61,6 +63,21 @@ const CUTS: RunOptions = { ...BROKEN, meanMs: { 'symmetric partition': 1_500, tr
 export const QUIET = BUSY
 
 export const BUGS: Record<string, Bug> = {
+  'each node stamps messages with its own wall clock': {
+    plant: () => {
+      const undos = [
+        replace(ClusterClock.prototype, 'observe', ClusterClock.prototype.establish),
+        replace(ClusterClock.prototype, 'observeEntry', ignore),
+        replace(HybridClock.prototype, 'observe', ignore),
+      ]
+      return () => {
+        for (const undo of undos) undo()
+      }
+    },
+    breaks: /M5|cluster time differs/,
+    seed: 3,
+    where: { ...BUSY, meanMs: { 'clock jump': 1_000 } },
+  },
   'a publish is answered before it is committed': {
     plant: () =>
       onCommand('insert', (command, done, send) => {
