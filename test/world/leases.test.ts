@@ -1,17 +1,14 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { NodeHolder, NodeLeader, Takeovers } from '../../src/kv/lease/index.ts'
+import { NodeHolder, NodeLeader } from '../../src/kv/lease/index.ts'
 import { seeds } from '../sim/seeds.ts'
-import { LONG, type Plan } from './plan.ts'
-import { type Counts, run } from './run.ts'
+import { TENANT } from './caller.ts'
+import { Device } from './device.ts'
+import { Ledger } from './ledger.ts'
+import type { Machine } from './node.ts'
+import { LONG } from './plan.ts'
+import { run } from './run.ts'
+import { spreadCluster, THIRDS, until } from './spread.ts'
 
-/** Nodes are cut off for long, and clients do little, so that they stay where they are until the broker ends it. */
-const STAYING: Partial<Plan> = {
-  nodes: 3,
-  durationMs: 50_000,
-  patience: 12,
-  actMs: 4_000,
-  meanMs: { 'symmetric partition': 9_000 },
-}
 const TEST_MS_MAX = 400_000
 
 afterEach(() => vi.restoreAllMocks())
@@ -26,44 +23,54 @@ test.each(seeds(1))(
   TEST_MS_MAX,
 )
 
-/** What the first seed that finds it says; the one that found it last comes first. */
-async function found(plan: Partial<Plan>, last: number): Promise<string | null> {
-  for (const seed of [last, ...seeds(10)]) {
-    const outcome: Counts | Error = await run(seed, plan).then(
-      ({ counts }) => counts,
-      (error: Error) => error,
-    )
-    if (outcome instanceof Error) return outcome.message
+/**
+ * Isolates a node whose clients have wills and keep receiving their own messages there, until its lease has ended. Rejects
+ * if a checker sees a connection act after its will was published.
+ */
+async function isolateBusyClients(): Promise<void> {
+  const it = await spreadCluster(1)
+  const [isolated, other] = it.machines as [Machine, Machine]
+  const ledger = new Ledger(it)
+  const options = { tenant: TENANT, version: 5, persistent: false, receiveMaximum: 20, keepAliveSeconds: 0 } as const
+  const watcher = new Device(it, ledger, { ...options, id: 'watcher' })
+  watcher.onConnected = () => watcher.subscribe('w/+', 0)
+  watcher.connect(other)
+  const devices = THIRDS.map((id) => {
+    const device = new Device(it, ledger, { ...options, id })
+    const will = {
+      topic: `w/${id}`,
+      qos: 0,
+      retain: false,
+      tenant: TENANT,
+      publisher: device.name,
+      will: true,
+    } as const
+    device.onConnected = () => device.subscribe(`d/${id}`, 0)
+    device.connect(isolated, { will: { publish: ledger.add(will), delaySeconds: 0 } })
+    return device
+  })
+  await until(it, () => [watcher, ...devices].every(({ filters }) => filters.length > 0))
+  it.isolate(isolated)
+  for (let step = 0; step < 160; step++) {
+    for (const device of devices) device.publish({ topic: `d/${device.id}`, qos: 0, retain: false })
+    await it.world.run(100)
   }
-  return null
+  expect(watcher.session.seen.size).toBe(devices.length)
 }
 
-test(
-  'a node that acts after its lease is caught',
-  async () => {
-    vi.spyOn(NodeHolder.prototype, 'holds').mockReturnValue(true)
-    vi.spyOn(NodeHolder.prototype, 'endsMs').mockReturnValue(Number.POSITIVE_INFINITY)
-    vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
-    const { tick } = NodeHolder.prototype
-    vi.spyOn(NodeHolder.prototype, 'tick').mockImplementation(function (this: NodeHolder, nowMs) {
-      return { ...tick.call(this, nowMs), close: [] }
-    })
-    expect(await found(STAYING, 20)).toMatch(/^M[46]: .* though /)
-  },
-  TEST_MS_MAX,
-)
+test('the connections of an isolated node are silent before their wills are published', isolateBusyClients)
 
-test(
-  'a leader that fences nodes whose leases run is caught: wills fire while their connections act',
-  async () => {
-    // Without early fencing and suspension, as in the previous release. Suspension alone would hide most of this bug.
-    vi.spyOn(Takeovers.prototype, 'takeDue').mockReturnValue([])
-    vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
-    const { toFence } = NodeLeader.prototype
-    vi.spyOn(NodeLeader.prototype, 'toFence').mockImplementation(function (this: NodeLeader, nowMs) {
-      return toFence.call(this, nowMs + 8_500)
-    })
-    expect(await found(LONG, 4)).toMatch(/^M[46]: .* though /)
-  },
-  TEST_MS_MAX,
-)
+test('a node that acts after its lease is caught', async () => {
+  vi.spyOn(NodeHolder.prototype, 'holds').mockReturnValue(true)
+  vi.spyOn(NodeHolder.prototype, 'endsMs').mockReturnValue(Number.POSITIVE_INFINITY)
+  vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
+  await expect(isolateBusyClients()).rejects.toThrow(/M6: .* though /)
+})
+
+test('a leader that fences nodes whose leases run is caught: wills fire while their connections act', async () => {
+  const { toFence } = NodeLeader.prototype
+  vi.spyOn(NodeLeader.prototype, 'toFence').mockImplementation(function (this: NodeLeader, nowMs) {
+    return toFence.call(this, nowMs + 8_500)
+  })
+  await expect(isolateBusyClients()).rejects.toThrow(/M6: .* though /)
+})
