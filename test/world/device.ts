@@ -75,6 +75,8 @@ export class Device {
   #beginsAnew = false
   /** The broker has a session that this client has not given up. */
   #established = false
+  /** The last connection had Clean Start and may have been accepted while the old session could not be deleted. */
+  #cleanStartUnconfirmed = false
   #pings: () => void = () => {}
   readonly #pending = new Map<number, { link: Link; filter: string; qos: QoS | null }>()
   onConnected: (link: Link) => void = () => {}
@@ -255,6 +257,13 @@ export class Device {
       this.it.count('CONNACK of a session that is over')
       return link.end('cut')
     }
+    if (packet.sessionPresent && this.#cleanStartUnconfirmed) {
+      // The client has no state for this session, so it must not use it [MQTT-3.2.2-4].
+      this.it.count('excused: session may have survived a Clean Start without quorum')
+      this.#beginsAnew = true
+      return link.end('cut')
+    }
+    this.#cleanStartUnconfirmed = link.cleanStart && !link.kept && this.ledger.apartSince(link.connectedMs)
     link.state = 'open'
     this.#ownedSinceMs = link.ownsSinceMs!
     const older = this.current

@@ -151,13 +151,14 @@ async function attachSession(
   const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = connection.session
   const willPending = () => pauseForWill(connection, key)
-  const needed = isKept(agreement, connect) || (await hasSession(front, key, willPending))
+  if (!agreement.cleanStart && front.leftovers.isPending(key)) await front.leftovers.complete(key)
+  const needed = isKept(agreement, connect) || (await hasSession(front, key, agreement, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
   if (connection.session.state === 'closed') return GONE
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
   const { persistentSessions, persistentSessionBytes } = connection.use.totals
   const isFull = agreement.expirySeconds > 0 && !(persistentSessions.hasRoom() && persistentSessionBytes.hasRoom())
-  if (isFull && !(await hasSession(front, key))) {
+  if (isFull && (await front.inbox.head(key, HEAD_MS)) === null) {
     if (!persistentSessions.fits() || !persistentSessionBytes.fits()) return TOO_MANY
   }
   const request: AttachRequest = {
@@ -229,11 +230,20 @@ function isKept({ expirySeconds }: Agreement, { will }: Connect): boolean {
   return expirySeconds > 0 || will !== null
 }
 
-/** One that cannot be read now is taken away later: its client went on without it. */
-async function hasSession(front: FrontEnd, key: InboxKey, willPending?: () => void): Promise<boolean> {
+/**
+ * A client with Clean Start is accepted even if its range is unavailable, and its old session is deleted later. Any other client
+ * is refused then, because it would lose a session that it has asked to resume.
+ */
+async function hasSession(
+  front: FrontEnd,
+  key: InboxKey,
+  { cleanStart }: Agreement,
+  willPending: () => void,
+): Promise<boolean> {
   try {
     return (await front.inbox.head(key, HEAD_MS, willPending)) !== null
-  } catch {
+  } catch (error) {
+    if (!cleanStart) throw error
     front.leftovers.note(key)
     return false
   }

@@ -29,9 +29,23 @@ export class Leftovers {
   }
 
   note(key: InboxKey): void {
-    const name = `${key.tenant}\0${key.inbox}`
-    if (this.#left.size < LEFT_MAX) this.#left.set(name, { key, sinceMs: this.#clock.now() })
+    if (this.#left.size < LEFT_MAX) this.#left.set(nameOf(key), { key, sinceMs: this.#clock.now() })
     this.#plan()
+  }
+
+  /** Deletes the client's old session now, if that is still pending. Call it before a session is resumed. */
+  async complete(key: InboxKey): Promise<void> {
+    const pending = this.#left.get(nameOf(key))
+    if (pending === undefined) return
+    const head = await this.#inbox.head(key)
+    const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= pending.sinceMs
+    if (isOld) await this.#inbox.remove(key, head.incarnation)
+    if (this.#left.get(nameOf(key)) === pending) this.#left.delete(nameOf(key))
+  }
+
+  /** Whether {@link complete} has anything to do. */
+  isPending(key: InboxKey): boolean {
+    return this.#left.size > 0 && this.#left.has(nameOf(key))
   }
 
   #plan(): void {
@@ -46,14 +60,10 @@ export class Leftovers {
   }
 
   async #takeAway(): Promise<void> {
-    const some = [...this.#left].slice(0, SLICE)
-    await Promise.allSettled(
-      some.map(async ([name, { key, sinceMs }]) => {
-        const head = await this.#inbox.head(key)
-        const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= sinceMs
-        if (isOld) await this.#inbox.remove(key, head.incarnation)
-        this.#left.delete(name)
-      }),
-    )
+    await Promise.allSettled([...this.#left.values()].slice(0, SLICE).map(({ key }) => this.complete(key)))
   }
+}
+
+function nameOf({ tenant, inbox }: InboxKey): string {
+  return `${tenant}\0${inbox}`
 }

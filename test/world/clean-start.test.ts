@@ -1,0 +1,42 @@
+import { expect, test } from 'vitest'
+import { Caller, connected, KEPT } from './caller.ts'
+import { BrokerWorld } from './world.ts'
+
+/** The client `c` has an offline session with one queued message, and n3 is cut off. */
+async function withIsolatedNode() {
+  const it = new BrokerWorld({ seed: 1, nodes: 3 })
+  const { world, machines } = it
+  for (const machine of machines) it.start(machine)
+  await it.untilReady()
+  await world.run(10_000)
+  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...KEPT })
+  first.line.cut()
+  const publisher = await connected(it, machines[0]!, { id: 'p' })
+  expect((await world.resolve(publisher.publish('t', 'queued'))).code).toBe(0)
+  const isolated = machines[2]!
+  it.isolate(isolated)
+  await world.run(3_000)
+  return { it, world, isolated }
+}
+
+test('a Clean Start that was accepted without a quorum takes effect before the node resumes that session', async () => {
+  const { it, world, isolated } = await withIsolatedNode()
+  const clean = await connected(it, isolated, { id: 'c', protocolVersion: 4 })
+  clean.line.cut()
+  it.heal()
+  const next = new Caller(it, isolated)
+  expect(await world.resolve(next.connect('c', KEPT))).toMatchObject({ code: 0, present: false })
+  await world.run(1_000)
+  expect(next.got).toEqual([])
+})
+
+test('a client that asks to resume is refused without a quorum, even with no session expiry, and loses nothing', async () => {
+  const { it, world, isolated } = await withIsolatedNode()
+  expect((await world.resolve(new Caller(it, isolated).connect('c', { clean: false }))).code).toBe(0x88)
+  it.heal()
+  await world.run(20_000)
+  const next = new Caller(it, isolated)
+  expect(await world.resolve(next.connect('c', { clean: false }))).toMatchObject({ code: 0, present: true })
+  await world.runUntil(() => next.got.length > 0, 5_000)
+  expect(next.got).toEqual(['queued'])
+})
