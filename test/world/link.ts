@@ -173,7 +173,7 @@ export class Link {
   #left(packet: Packet): void {
     const { device } = this
     if (looksPermanent(packet, device.version)) {
-      device.fail(`M10: ${this.name} gets a refusal that looks permanent: ${JSON.stringify(packet)}`)
+      device.fail(`M11: ${this.name} gets a refusal that looks permanent: ${JSON.stringify(packet)}`)
     }
     switch (packet.cmd) {
       case 'connack':
