@@ -5,7 +5,7 @@
 import { type BrokerOptions, launch, type RunningBroker, removeFolder, temporaryFolder } from './brokers/index.ts'
 import { disconnectPacket, encodePublish, PUBACK, PublishRing } from './generator/codec.ts'
 import { noMessages } from './generator/context.ts'
-import { metricOf, readMetrics } from './generator/ledger.ts'
+import { metricOf, readMetrics } from './generator/disk-cost.ts'
 import { Link, setOnLost } from './generator/link.ts'
 import { Meter } from './generator/meter.ts'
 import { Flow, Publisher } from './generator/traffic.ts'

@@ -6,7 +6,7 @@
 #
 # Change passwords with `flockmq passwd`. Changes of this file take effect within two seconds; a file with a mistake is named in
 # the log, and the old users and permissions stay. Who is removed is disconnected; a new password counts from the next login on.
-# With thousands of users, read `src/plugin/auth/README.md` on sizes.
+# With thousands of users, read `src/auth/README.md` on sizes.
 
 # A client logs in as "tenant/name", or as "name" in the tenant "default". Tenants never see each other's topics.
 users:

@@ -1,4 +1,4 @@
-import { run } from './node/cli/index.ts'
+import { run } from './cli/index.ts'
 
 // Restores the variables that the shell launcher would drop: see .build.js.
 for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')

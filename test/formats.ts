@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ANSWERS } from '../src/kv/store/answers.ts'
+import { ANSWERS } from '../src/kv/store/transport/response-codec.ts'
 import type { Codec } from '../src/rpc/index.ts'
 
 /**

@@ -17,11 +17,11 @@ export const LAYERS: readonly (readonly string[])[] = [
 ]
 /** Files that TypeScript imports although they are JavaScript: a worker thread loads them too, without a loader. */
 const PLAIN: readonly string[] = [
-  'src/base/sync-directory.js',
+  'src/base/io/sync-directory.js',
   'src/kv/engine/disk/disk-space.js',
   'src/kv/engine/disk/layout.js',
   'src/kv/engine/lmdb/environment.js',
-  'src/kv/engine/lmdb/length-file.js',
+  'src/kv/engine/lmdb/size-marker.js',
   'src/kv/engine/lmdb/pages.js',
   'src/kv/engine/lmdb/tree.js',
   'src/kv/engine/rocksdb/layout.js',
@@ -42,14 +42,14 @@ export const PURE: readonly string[] = [
   'src/kv/raft/',
   'src/kv/range/',
   'src/kv/snapshot/',
-  'src/plugin/quota/',
+  'src/tenant/quota/',
   'src/mqtt/codec/',
   'src/mqtt/session/',
   'src/dist/store/',
   'src/inbox/store/',
   'src/retain/store/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/sync-directory.js']
+const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/sync-directory.js']
 
 /** Pure code that also answers at once. Left out are those whose interface is asynchronous by contract. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))

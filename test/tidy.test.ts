@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { TABLE } from './node/metrics/table.ts'
+import { TABLE } from './telemetry/table.ts'
 import {
   checkEnvironment,
   checkImports,

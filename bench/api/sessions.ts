@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { keepAwake } from '../brokers/child.ts'
-import { Flock } from '../cluster/flock.ts'
+import { Flock } from '../cluster/local-cluster.ts'
 import { disconnectPacket } from '../generator/codec.ts'
 import { clockMicros, LatencyRecorder } from '../generator/latency.ts'
 import { Link, setOnLost } from '../generator/link.ts'

@@ -5,7 +5,7 @@ import { Link, setOnLost } from '../generator/link.ts'
 import { rssMib } from '../proc.ts'
 import { generate, type Line } from '../run.ts'
 import type { Result, Spec } from '../spec.ts'
-import { Flock, type FlockOptions } from './flock.ts'
+import { Flock, type FlockOptions } from './local-cluster.ts'
 import { until } from './until.ts'
 
 export type OnLine = (line: Line) => void

@@ -6,8 +6,8 @@
 import { systemClock } from '../../src/base/clock.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
-import { AclIndex } from '../../src/plugin/auth/acl.ts'
-import { parseAclFile } from '../../src/plugin/auth/users-file.ts'
+import { AclIndex } from '../../src/auth/acl.ts'
+import { parseAclFile } from '../../src/auth/users-file.ts'
 import { EventBus } from '../../src/plugin/index.ts'
 
 const ROUNDS = 20

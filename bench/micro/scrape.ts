@@ -4,8 +4,8 @@
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrape.js [tenants]
  */
-import { MetricReader } from '../../src/api/metric-reader.ts'
-import { Exposition } from '../../src/api/metrics.ts'
+import { MetricReader } from '../../src/telemetry/metric-reader.ts'
+import { Exposition } from '../../src/telemetry/prometheus.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'

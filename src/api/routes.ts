@@ -1,5 +1,5 @@
 import type { TenantId } from '../base/ids.ts'
-import type { EventSink } from './streams.ts'
+import type { EventSink } from './sse.ts'
 
 /**
  * What callers may do, each with all before it: look; publish and read messages; look after clients and nodes; change the

@@ -4,10 +4,10 @@ import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import { type Callers, checkAllowed } from './callers.ts'
+import { type Callers, checkAllowed } from './auth.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
-import type { Streams } from './streams.ts'
+import type { Streams } from './sse.ts'
 import { Validation } from './validation.ts'
 
 /** A client id, MQTT's longest, with each byte percent-encoded. */

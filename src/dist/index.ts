@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
-import { Certainty, type RouteLeases } from './certainty.ts'
+import { Certainty, type RouteLeases } from './match-barrier.ts'
 import { DistClient, type RouteChanged, type RouteRanges } from './client.ts'
 import type { Dist, GroupQueues, RouteChange } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
@@ -10,7 +10,7 @@ import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 
 export type { RouteChanged, RouteRanges } from './client.ts'
 export type * from './contract.ts'
-export { type PickOptions, pickMember } from './group.ts'
+export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
 

@@ -1,4 +1,4 @@
-import type { InboxRanges } from './feed-host.ts'
+import type { InboxRanges } from './feed/scheduler.ts'
 import type { Answer, InboxRef, Location } from './store/command.ts'
 
 /** An inbox to look up. */

@@ -1,5 +1,5 @@
 import type { FlappingOptions } from '../plugin/index.ts'
-import type { FrontEnd } from './connection/front-end.ts'
+import type { FrontEnd } from './connection/context.ts'
 import type { ListenerOptions } from './listener/index.ts'
 
 /** What the front end stands on, given by the composition root. */

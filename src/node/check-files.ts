@@ -4,11 +4,11 @@ import { dirname, join, resolve } from 'node:path'
 import { systemClock } from '../base/clock.ts'
 import { silentLogger } from '../base/logging.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
-import { parseAclFile, parseUsersFile } from '../plugin/auth/users-file.ts'
-import { chooseAuth } from '../plugin/auth-choice.ts'
+import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
+import { chooseAuth } from '../auth/factory.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
-import { EventBus } from '../plugin/event-bus.ts'
-import { proxyFor } from '../plugin/http/proxy.ts'
+import { EventBus } from '../events/event-bus.ts'
+import { proxyFor } from '../base/io/http-proxy.ts'
 import {
   AUTH_SHAPE,
   BALANCER_SHAPE,
@@ -19,12 +19,12 @@ import {
   SUB_BROKER_SHAPE,
   THROTTLE_SHAPE,
   USER_PROPERTIES_SHAPE,
-} from '../plugin/load.ts'
-import { makeSinks } from '../plugin/sinks/index.ts'
-import { decodeText, describeFileError } from '../plugin/text-file.ts'
-import type { Config } from './config/index.ts'
-import { prepareDataFolder } from './folder/data-folder.ts'
-import { folderError } from './folder/folder-error.ts'
+} from '../plugin/loader.ts'
+import { makeSinks } from '../events/sinks/index.ts'
+import { decodeText, describeFileError } from '../base/io/text-file.ts'
+import type { Config } from '../config/index.ts'
+import { prepareDataFolder } from './data-dir/data-dir.ts'
+import { folderError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
 
 const PATH_SHOWN_MAX = 200

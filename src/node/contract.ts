@@ -2,7 +2,7 @@ import type { Health } from '../base/health.ts'
 import type { HostId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import type { LeveledLogger } from './logging.ts'
+import type { LeveledLogger } from '../telemetry/logging.ts'
 
 /** In the data folder: what a node knows of its cluster. */
 export const CLUSTER_FILE = 'cluster.json'

@@ -1,5 +1,5 @@
-import type { HttpEnvironment } from '../plugin/http/client.ts'
-import { version } from './cli/version.ts'
+import type { HttpEnvironment } from '../base/io/http-client.ts'
+import { version } from './version.ts'
 
 /** Returns the User-Agent and the proxy variables for this node's outgoing HTTP requests. */
 export function httpEnvironment(): HttpEnvironment {

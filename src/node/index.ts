@@ -1,11 +1,11 @@
 import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
-import { startPlugins } from '../plugin/host.ts'
-import type { Config } from './config/index.ts'
+import { startPlugins } from './plugins.ts'
+import type { Config } from '../config/index.ts'
 import type { RunningNode, ServingContext } from './contract.ts'
 import { openServedEngine } from './engine.ts'
 import { httpEnvironment } from './http-environment.ts'
-import { eventLevel } from './logging.ts'
+import { eventLevel } from '../telemetry/logging.ts'
 
 /**
  * Builds and starts the modules of one node: plugins, the engine, then all that stands on them. Stopping goes the other way
@@ -23,7 +23,7 @@ export async function startNode(config: Config, context: ServingContext): Promis
     const opening = openServedEngine(config.store, context)
     await threadStarts(opening)
     // Loaded while the storage thread starts: both take long.
-    const [served, { assemble }] = await Promise.all([opening, import('./assembly.ts')])
+    const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.engine.close())
     return await assemble({ config, context, plugins, served, stops, stop })
   } catch (error) {

@@ -2,12 +2,12 @@ import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
-import type { Config } from './config/index.ts'
+import type { Config } from '../config/index.ts'
 import { heapBytesMax } from './memory-limits.ts'
-import { connectionsWithin, openFilesMax } from './open-files.ts'
+import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 
 /** As it is built: this module is in a file of this folder there too. */
-const tlsProgram = fileURLToPath(new URL('../mqtt/listener/offload/main.js', import.meta.url))
+const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
 
 /** The front end's options, as the configuration gives them. */
 export function mqttOptions(config: Config): MqttOptions {

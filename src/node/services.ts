@@ -31,11 +31,11 @@ import {
 import type { AuthGate, EventBus, Quotas, ReservedTopics, SettingsSource } from '../plugin/index.ts'
 import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { retainedPortions, storedPortions } from './metrics/stored.ts'
-import { NodeRoutes } from './node-routes.ts'
-import type { Readiness } from './ranges/readiness.ts'
-import { joinQuotas } from './tenants/quota-exchange.ts'
-import { tellRoutes } from './told.ts'
+import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
+import { NodeRoutes } from './route-gc.ts'
+import type { Readiness } from '../kv/controller/readiness.ts'
+import { joinQuotas } from '../admin/tenants/quota-sync.ts'
+import { tellRoutes } from './route-events.ts'
 import { Wills } from './wills.ts'
 
 /** Approximate bytes of the cache from topics to routes. */

@@ -5,7 +5,7 @@ import type { Engine } from '../kv/engine/engine.ts'
 import { verifyMeta } from '../kv/meta/index.ts'
 import { engineReader } from '../kv/range/boundary.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
-import { type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/verify.ts'
+import { type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/offline/verify.ts'
 import { verifyRetain } from '../retain/index.ts'
 
 /** Reads everything that a node has stored, each service by its own rules, and that every subscription has its route. */

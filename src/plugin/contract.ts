@@ -2,8 +2,8 @@ import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
-import type { EventType } from './events.ts'
-import type { TenantSettings } from './settings.ts'
+import type { EventType } from '../events/catalogue.ts'
+import type { TenantSettings } from '../tenant/settings.ts'
 
 /** What the function is given that a plugin module exports. */
 export interface PluginContext {
@@ -125,7 +125,7 @@ export interface SettingsPlugin {
 
 export type { TenantSettings }
 
-/** Something happened to a client or a message. `type` is from the catalogue in `events.ts`. */
+/** Something happened to a client or a message. `type` is from the catalogue in `events/catalogue.ts`. */
 export interface BrokerEvent {
   type: EventType
   tenant: TenantId

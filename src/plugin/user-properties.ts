@@ -1,5 +1,5 @@
 import type { PublishedMessage, UserPropertiesPlugin } from './contract.ts'
-import type { PluginGuard } from './plugin-guard.ts'
+import type { PluginGuard } from './guard.ts'
 
 type Pairs = readonly (readonly [string, string])[]
 

@@ -1,6 +1,6 @@
 import { closeSync, openSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
-import { processMetrics } from '../../src/api/process-metrics.ts'
+import { processMetrics } from '../../src/telemetry/process-metrics.ts'
 
 test.runIf(process.platform === 'linux')('open files are counted, and nothing lists all connections', async () => {
   const files = Array.from({ length: 300 }, () => openSync('/dev/null', 'r'))

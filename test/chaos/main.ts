@@ -1,7 +1,7 @@
 /** The command line of the chaos run: real nodes under load and faults, by seed; a report, and exit code 1 where a promise broke. */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { type CheckName, checkNames } from './judge.ts'
+import { type CheckName, checkNames } from './checker.ts'
 import { describeFault, planRound } from './plan.ts'
 import { markdown, verdict } from './report.ts'
 import { chaos } from './run.ts'

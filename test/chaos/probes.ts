@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 import { untilReal } from '../durability/process-node.ts'
-import { Talker } from '../durability/talker.ts'
+import { Talker } from '../durability/test-client.ts'
 import type { Cluster } from './cluster.ts'
-import type { Judge } from './judge.ts'
+import type { Judge } from './checker.ts'
 
 const NO_MATCHING_SUBSCRIBERS = 0x10
 const BETWEEN_MS = 300

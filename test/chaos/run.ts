@@ -1,7 +1,7 @@
 import type { History } from '../durability/checker.ts'
 import { Cluster, type ClusterOptions } from './cluster.ts'
-import { Crowd } from './crowd.ts'
-import { type CheckName, type Finding, Judge } from './judge.ts'
+import { Crowd } from './workload.ts'
+import { type CheckName, type Finding, Judge } from './checker.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { Probes } from './probes.ts'
 

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
-import { endAll, runCli } from '../node/run-cli.ts'
+import { endAll, runCli } from '../cli/run-cli.ts'
 import {
   configOf,
   type Document,

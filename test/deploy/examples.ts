@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
-import { type Config, loadConfig } from '../../src/node/config/index.ts'
+import { type Config, loadConfig } from '../../src/config/index.ts'
 
 /** What every one of them wants from the environment. */
 export const SECRETS = { FLOCKMQ_CLUSTER_SECRET: 'gossip', FLOCKMQ_API_TOKEN: 'token' }

@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type CliProcess, endAll, runCli, spawnCli } from '../node/run-cli.ts'
+import { type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { SECRETS, textOf } from './examples.ts'
 

@@ -2,7 +2,7 @@ import { connectAsync } from 'mqtt'
 import { afterEach, expect, test } from 'vitest'
 import { BASE_PORT_MAX, NODES_MAX, planNodes, portsOf } from '../../deploy/local/plan.ts'
 import { builtCluster } from '../build.ts'
-import { type CliProcess, endAll, spawnProgram } from '../node/run-cli.ts'
+import { type CliProcess, endAll, spawnProgram } from '../cli/run-cli.ts'
 import { isFree } from '../support/free-ports.ts'
 
 const clusters: CliProcess[] = []

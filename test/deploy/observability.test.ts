@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { afterAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { TABLE } from '../node/metrics/table.ts'
+import { TABLE } from '../telemetry/table.ts'
 import { configOf, type Document, removeWritten, SECRETS, textOf, writtenAs, yamlOf } from './examples.ts'
 
 afterAll(removeWritten)

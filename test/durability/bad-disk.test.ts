@@ -16,9 +16,9 @@ import { pathToFileURL } from 'node:url'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { builtMain } from '../build.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
-import { endAll, runCli } from '../node/run-cli.ts'
+import { endAll, runCli } from '../cli/run-cli.ts'
 import { ProcessNode, untilReal } from './process-node.ts'
-import { Talker } from './talker.ts'
+import { Talker } from './test-client.ts'
 
 // A real process on a disk that fails, hangs, fills up or lost something.
 

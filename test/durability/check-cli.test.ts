@@ -5,9 +5,9 @@ import { inboxStart } from '../../src/inbox/index.ts'
 import { KIND_TALLY, withKind } from '../../src/inbox/store/schema.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
 import { builtMain } from '../build.ts'
-import { ANY_PORTS, endAll, runCli, spawnCli } from '../node/run-cli.ts'
+import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { ProcessNode, untilReal } from './process-node.ts'
-import { Talker } from './talker.ts'
+import { Talker } from './test-client.ts'
 
 const root = mkdtempSync('/tmp/flockmq-check-')
 const data = `${root}/data`

@@ -28,7 +28,7 @@ import {
 import { type Engine, FAMILIES, type Family } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { decodeDescriptor, descriptorKey, encodeDescriptor } from '../../src/kv/range/schema.ts'
-import { decodeState, encodeLogEntry, encodeState, entryKey, stateKey } from '../../src/kv/store/raft-schema.ts'
+import { decodeState, encodeLogEntry, encodeState, entryKey, stateKey } from '../../src/kv/store/replica/raft-schema.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { retainCoprocessor } from '../../src/retain/index.ts'
 import { topicKey } from '../../src/retain/store/schema.ts'

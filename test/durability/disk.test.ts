@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { check, type History, type Violation } from './checker.ts'
 import { Fleet, skewed } from './fleet.ts'
-import { HastyDisk } from './hasty-disk.ts'
+import { HastyDisk } from './no-fsync-disk.ts'
 import { damageOf, type SimulatedNodeOptions } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { seededRandom } from '../../src/base/clock.ts'
-import { ANY_PORTS, type CliProcess, type Finished, spawnCli } from '../node/run-cli.ts'
+import { ANY_PORTS, type CliProcess, type Finished, spawnCli } from '../cli/run-cli.ts'
 import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
 import { type Dial, dialTcp, type Surroundings } from './peer.ts'

@@ -1,6 +1,6 @@
 import type { Random } from '../../src/base/clock.ts'
 import { mustConnect, type Stage } from './stage.ts'
-import type { Talker } from './talker.ts'
+import type { Talker } from './test-client.ts'
 
 const TOPICS = 8
 /** Payload of a clearing publish. */

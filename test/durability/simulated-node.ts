@@ -8,7 +8,7 @@ import { type MqttOptions, MqttServer } from '../../src/mqtt/index.ts'
 import type { Transport } from '../../src/mqtt/listener/index.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import { verifyNode } from '../../src/node/verify.ts'
-import { NoAuth } from '../../src/plugin/auth/none.ts'
+import { NoAuth } from '../../src/auth/none.ts'
 import {
   AuthGate,
   EventBus,

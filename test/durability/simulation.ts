@@ -4,7 +4,7 @@ import type { Until } from './fleet.ts'
 import type { Surroundings } from './peer.ts'
 import { SimulatedNode, type SimulatedNodeOptions } from './simulated-node.ts'
 import type { Stage } from './stage.ts'
-import { Talker } from './talker.ts'
+import { Talker } from './test-client.ts'
 
 /** One simulated node, and what its clients need. */
 export class Simulation implements Stage {

@@ -1,6 +1,6 @@
 import type { Until } from './fleet.ts'
 import type { Surroundings } from './peer.ts'
-import { Talker } from './talker.ts'
+import { Talker } from './test-client.ts'
 
 /** A node that can be killed, in a process of its own or in a simulation, and the time that its clients live in. */
 export interface Stage {

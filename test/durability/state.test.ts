@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { expiryScenario } from './expiry-scenario.ts'
-import { HastyDisk } from './hasty-disk.ts'
+import { HastyDisk } from './no-fsync-disk.ts'
 import { retainScenario } from './retain-scenario.ts'
 import { damageOf } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'

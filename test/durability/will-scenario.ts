@@ -2,7 +2,7 @@ import { check, type Publish, type Violation } from './checker.ts'
 import { payloadOf } from './peer.ts'
 import { mustConnect, type Stage, tryConnect } from './stage.ts'
 import { Subscriber } from './subscriber.ts'
-import { NEVER, type Talker } from './talker.ts'
+import { NEVER, type Talker } from './test-client.ts'
 
 /** Will Delay Interval of those who have one, in seconds. */
 const DELAY_SECONDS = 1

@@ -12,7 +12,7 @@ import { seeds } from '../sim/seeds.ts'
 import { Device, Fleet, Publisher } from './fleet.ts'
 import { GroupFleet } from './fleet-group.ts'
 import { TENANT } from './harness.ts'
-import { SimLinks } from './remote/links.ts'
+import { SimLinks } from './feed/links.ts'
 
 type Options = Partial<ChaosOptions<Command, Response, Query, Answer, Effect>>
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import type { Command, Effect, Response } from '../../src/inbox/store/command.ts'
-import { commandBytesOf } from '../../src/inbox/store/command-bytes.ts'
+import { commandBytesOf } from '../../src/inbox/store/command-size.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import { groupInbox, inboxStart } from '../../src/inbox/store/schema.ts'

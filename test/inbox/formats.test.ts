@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { Message } from '../../src/base/message.ts'
 import type { FeedEntry, InboxHead } from '../../src/inbox/contract.ts'
-import { FEED } from '../../src/inbox/remote/channels.ts'
+import { FEED } from '../../src/inbox/feed/remote/channels.ts'
 import {
   type Letter,
   LetterWriter,
@@ -10,13 +10,13 @@ import {
   NewsWriter,
   readLetters,
   readNews,
-} from '../../src/inbox/remote/letters.ts'
+} from '../../src/inbox/feed/remote/codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Answer, Command, Query, Response } from '../../src/inbox/store/command.ts'
-import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/entry.ts'
+import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/queue-entry-codec.ts'
 import { decodeGroup, encodeGroup, type Group } from '../../src/inbox/store/group-record.ts'
-import { decodeHead, encodeHead } from '../../src/inbox/store/index-head.ts'
-import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/nodes.ts'
+import { decodeHead, encodeHead } from '../../src/inbox/store/timer-head.ts'
+import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
 import * as records from '../../src/inbox/store/records.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import * as schema from '../../src/inbox/store/schema.ts'

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
-import { Streams } from '../../src/kv/range/streams.ts'
+import { Streams } from '../../src/kv/range/client-sessions.ts'
 import { type ChaosOptions, type ChaosWorld, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { bytes, Toy, type ToyCommand, type ToyEffect, ToyObserver, type ToyQuery, type ToyResponse } from './toy.ts'

@@ -3,9 +3,9 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
-import { lockWithCommand } from '../../src/node/folder/file-lock.ts'
-import { acquireLock, findHolder } from '../../src/node/folder/folder-lock.ts'
-import { ANY_PORTS, endAll, runCli, spawnCli } from './run-cli.ts'
+import { lockWithCommand } from '../../src/node/data-dir/file-lock.ts'
+import { acquireLock, findHolder } from '../../src/node/data-dir/lock.ts'
+import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 
 /** Runs a command as a container does: as pid 1 of new PID and network namespaces. */
 const CONTAINER = [

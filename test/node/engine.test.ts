@@ -7,7 +7,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
-import type { Config } from '../../src/node/config/index.ts'
+import type { Config } from '../../src/config/index.ts'
 import { openEngine, storePath } from '../../src/node/engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import mqtt from 'mqtt'
 import { afterEach, expect, test, vi } from 'vitest'
 import { cgroupBytesMax, oldGenerationBytesMax } from '../../src/node/memory-limits.ts'
-import { ANY_PORTS, endAll, spawnCli } from './run-cli.ts'
+import { ANY_PORTS, endAll, spawnCli } from '../cli/run-cli.ts'
 
 const MIB = 1024 * 1024
 

@@ -7,7 +7,7 @@ import { afterAll, afterEach, expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { diskSpace } from '../../src/kv/engine/disk/disk-space.js'
 import { builtMain } from '../build.ts'
-import { ANY_PORTS, endAll, runCli, spawnCli } from './run-cli.ts'
+import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-platforms-'))
 afterEach(endAll)

@@ -1,6 +1,6 @@
 import type { TenantId } from '../../src/base/ids.ts'
 import type { Message } from '../../src/base/message.ts'
-import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/books.ts'
+import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/usage-index.ts'
 import {
   decodeCommands,
   encodeCommands,

@@ -7,7 +7,7 @@ import { topicMatches } from '../../src/base/topic.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
-import { readUsage } from '../../src/retain/store/books.ts'
+import { readUsage } from '../../src/retain/store/usage-index.ts'
 import {
   behindBooks,
   booksStart,

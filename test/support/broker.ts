@@ -2,12 +2,12 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
-import { loadConfig } from '../../src/node/config/index.ts'
+import { loadConfig } from '../../src/config/index.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
-import { openDataFolder } from '../../src/node/folder/data-folder.ts'
+import { openDataFolder } from '../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../src/node/index.ts'
-import { ANY_PORTS, type CliProcess, spawnCli } from '../node/run-cli.ts'
-import { Company } from './company.ts'
+import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
+import { Company } from './companion-nodes.ts'
 
 /** The auth plugin of `auth.js`, for `set`. */
 export const TEST_AUTH = `plugins.auth=${resolve('test/support/auth.js')}`

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './caller.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 /** The client `c` has an offline session with one queued message, and n3 is cut off. */

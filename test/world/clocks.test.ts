@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './caller.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
-import { led, until, votersOf } from './spread.ts'
+import { led, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const HOUR_MS = 3_600_000

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
-import type { Member } from '../../src/node/cluster/roster.ts'
-import { Departure } from '../../src/node/ranges/departure.ts'
-import { Names } from '../../src/node/ranges/names.ts'
+import type { Member } from '../../src/cluster/member-list.ts'
+import { Departure } from '../../src/admin/ranges/decommission.ts'
+import { Names } from '../../src/admin/node-names.ts'
 import type { Machine } from './node.ts'
 import { settledCluster, votersFor } from './settled-cluster.ts'
-import { led, until, votersOf } from './spread.ts'
+import { led, until, votersOf } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Starts the node's decommission service, which the simulated node leaves out. */

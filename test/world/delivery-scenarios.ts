@@ -1,5 +1,5 @@
 import type { IConnectPacket, QoS } from 'mqtt-packet'
-import { Caller, KEPT } from './caller.ts'
+import { Caller, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
 import { oneOf } from './plan.ts'
 import type { BrokerWorld } from './world.ts'

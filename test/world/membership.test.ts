@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { led, SERVICES, setRule, spreadCluster, steeringOf, until, votersOf } from './spread.ts'
+import { led, SERVICES, setRule, spreadCluster, steeringOf, until, votersOf } from './spread-cluster.ts'
 import { Traffic } from './traffic.ts'
 import type { BrokerWorld } from './world.ts'
 

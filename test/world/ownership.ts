@@ -1,4 +1,4 @@
-import type { Link } from './link.ts'
+import type { Link } from './client-connection.ts'
 
 /** Connections that leave nothing behind are settled so long after the parts of the cluster have met, in ms. */
 export const MEET_MS = 5_000

@@ -1,6 +1,6 @@
 import { Mismatch, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Faults } from './faults.ts'
-import { type Ledger, LINK_MS } from './ledger.ts'
+import { type Ledger, LINK_MS } from './history.ts'
 import { oneOf } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
 

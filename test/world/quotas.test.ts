@@ -3,7 +3,7 @@ import type { TenantId } from '../../src/base/ids.ts'
 import { encodePacket } from '../../src/mqtt/codec/index.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connectOf } from '../mqtt/session/values.ts'
-import type { Line } from './line.ts'
+import type { Line } from './fake-socket.ts'
 import { BrokerWorld } from './world.ts'
 
 const it = new BrokerWorld({ seed: 3, nodes: 3 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
 import { settle, settledCluster, votersFor } from './settled-cluster.ts'
-import { until } from './spread.ts'
+import { until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const healthOf = ({ node }: Machine) => node!.services.health()

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import { Caller, connected, KEPT } from './caller.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 /** A persistent publisher on n1 whose first message was refused, and a persistent subscriber on n2. */

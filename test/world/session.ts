@@ -1,4 +1,4 @@
-import type { Ledger, Publish } from './ledger.ts'
+import type { Ledger, Publish } from './history.ts'
 
 /** A publish of this client that is not done: its packet id, and whether its PUBREC came. */
 export interface Outgoing {

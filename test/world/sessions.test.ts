@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './caller.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
-import { spreadCluster, THIRDS } from './spread.ts'
+import { spreadCluster, THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 type Three = [Machine, Machine, Machine]

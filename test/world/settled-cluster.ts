@@ -1,6 +1,6 @@
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine } from './node.ts'
-import { setRule, steeringOf, until, votersOf } from './spread.ts'
+import { setRule, steeringOf, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 export function settledCluster(seed: number, nodes: number): Promise<BrokerWorld> {

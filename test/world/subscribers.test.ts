@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { encodePacket, PACKET } from '../../src/mqtt/codec/index.ts'
 import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'
-import type { Line } from './line.ts'
+import type { Line } from './fake-socket.ts'
 import { BrokerWorld } from './world.ts'
 
 /** SUBSCRIBERS=100000 is for machines that do not allow `bench -- cluster subscriptions` so many sockets. */

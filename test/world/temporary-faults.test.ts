@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { Caller, CLOSED, connected } from './caller.ts'
+import { Caller, CLOSED, connected } from './scripted-client.ts'
 import type { Machine } from './node.ts'
-import { spreadCluster } from './spread.ts'
+import { spreadCluster } from './spread-cluster.ts'
 
 const SERVER_BUSY = 0x89
 

@@ -1,6 +1,6 @@
-import { type Answer, type Caller, connected, KEPT } from './caller.ts'
+import { type Answer, type Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
-import { THIRDS } from './spread.ts'
+import { THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 const EVERY_MS = 50

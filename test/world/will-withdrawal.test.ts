@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { connected, KEPT } from './caller.ts'
+import { connected, KEPT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 const WILL = { topic: 'w', payload: Buffer.from('will'), qos: 1, retain: false } as const

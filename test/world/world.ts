@@ -3,9 +3,9 @@ import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'
 import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
-import { Line, type LineEvents } from './line.ts'
+import { Line, type LineEvents } from './fake-socket.ts'
 import { Machine, Node } from './node.ts'
-import { Partings } from './partings.ts'
+import { Partings } from './node-loss-log.ts'
 
 export interface BrokerWorldOptions {
   seed: number

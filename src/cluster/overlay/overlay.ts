@@ -13,7 +13,7 @@ import {
   type Refusal,
   type Write,
 } from './core/index.ts'
-import { hostInput } from './host-input.ts'
+import { hostInput } from './membership-events.ts'
 import { decodeMetadata } from './metadata.ts'
 import { collectOverlay } from './metrics.ts'
 import { PrefixWatchers } from './watchers.ts'

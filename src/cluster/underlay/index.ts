@@ -12,4 +12,4 @@ export {
   PAYLOAD_DATAGRAM_BYTES,
   shownState,
 } from './core/index.ts'
-export { UnderlayHost } from './underlay-host.ts'
+export { UnderlayHost } from './underlay-driver.ts'

@@ -1,6 +1,6 @@
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupMember, MatchedGroup, MatchedInbox, MatchedNode, MatchedPlugin, TopicEntry } from '../contract.ts'
-import { unpackOptions } from '../options.ts'
+import { unpackOptions } from '../subscription-options.ts'
 import { KIND_GROUP_INBOX, KIND_GROUP_NODE, KIND_INBOX, KIND_NODE, type RouteLists } from './routes.ts'
 import type { RouteTrie } from './trie.ts'
 

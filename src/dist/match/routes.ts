@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { GroupMember, Receiver } from '../contract.ts'
-import { packOptions, unpackOptions } from '../options.ts'
+import { packOptions, unpackOptions } from '../subscription-options.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 

@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { GroupMember, Receiver, Route } from '../contract.ts'
-import { packOptions, unpackOptions } from '../options.ts'
+import { packOptions, unpackOptions } from '../subscription-options.ts'
 
 /**
  * How routes lie in the `dist` family. Text is UTF-8 and never holds U+0000, so that 0x00 ends a part:

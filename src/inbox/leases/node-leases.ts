@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { InboxRanges } from '../feed-host.ts'
+import type { InboxRanges } from '../feed/scheduler.ts'
 import type { Incarnations, LeasePorts } from './contract.ts'
-import { FrontLeases } from './front-leases.ts'
-import { RangeLeaders } from './range-leaders.ts'
+import { FrontLeases } from './lease-holder.ts'
+import { RangeLeaders } from './lease-grantor.ts'
 
 export interface NodeLeasesOptions {
   /** Host id of this node. */

@@ -1,5 +1,5 @@
 /** Which member of a shared group gets an entry: see `group.ts`. */
-import type { Box, Draft } from './draft.ts'
+import type { Box, Draft } from './transaction.ts'
 import {
   ASSIGN_MAX,
   assignedTo,
@@ -11,7 +11,7 @@ import {
   returnedEntries,
   roomOf,
 } from './group-entries.ts'
-import { dissolveLine, place, serveLines } from './group-lines.ts'
+import { dissolveLine, place, serveLines } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import type { Tally } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'

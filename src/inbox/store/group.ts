@@ -4,7 +4,7 @@
  * An entry belongs to the group until it is assigned to a member whose feed is open and has credit; it goes back when
  * that feed closes, unless delivery of a QoS 2 message had begun: that waits for the same member [MQTT-4.8.2-4] and is
  * given to nobody else [MQTT-4.8.2-5]. In an ordered group it belongs to its publisher's member, also while that one has no
- * room: see `group-lines.ts`. The tally's `window` is the last sequence looked at: what is above it was never
+ * room: see `group-ordered.ts`. The tally's `window` is the last sequence looked at: what is above it was never
  * assigned and may be dropped at the limit.
  *
  * A client with a clean session is a *transient* member: it is added when its feed opens, and removed when its feed closes or its
@@ -13,14 +13,14 @@
  */
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
-import type { Draft } from './draft.ts'
-import { releaseEntry, removeEntry } from './entries.ts'
-import { decodeEntry, isReleased } from './entry.ts'
+import type { Draft } from './transaction.ts'
+import { releaseEntry, removeEntry } from './queue-entries.ts'
+import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { assignAll, giveBack } from './group-assign.ts'
 import { type Assigned, assignedKey, assignedTo, forMember, type Opened, onlineMembers } from './group-entries.ts'
-import { moveLines } from './group-lines.ts'
+import { moveLines } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
-import { admit } from './nodes.ts'
+import { admit } from './fencing.ts'
 import { newTally, toTallyLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'

@@ -1,6 +1,6 @@
 /** QoS 2 publishes of a session's own client: a packet id is bound to a publish number until PUBREL. */
 import type { Command, Response } from './command.ts'
-import type { Draft } from './draft.ts'
+import type { Draft } from './transaction.ts'
 import type { Numbers } from './records.ts'
 import { numbersOf } from './will.ts'
 

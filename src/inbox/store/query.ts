@@ -31,7 +31,7 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
-import { walk } from './walk.ts'
+import { walk } from './scan.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): Answer {
   switch (request.type) {

@@ -214,7 +214,7 @@ export function ownEnd(rangeStart: Uint8Array | undefined): Buffer {
 
 // --- nodes
 
-/** Start of the records of all nodes: see `nodes.ts`. */
+/** Start of the records of all nodes: see `fencing.ts`. */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
 }

@@ -9,8 +9,8 @@ import type {
   EndedEffect,
   Response,
 } from './command.ts'
-import type { Box, Draft } from './draft.ts'
-import { admit, isFenced } from './nodes.ts'
+import type { Box, Draft } from './transaction.ts'
+import { admit, isFenced } from './fencing.ts'
 import { decodeSubscription, newTally, type Session, sessionEndMs, toTallyLimits } from './records.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'

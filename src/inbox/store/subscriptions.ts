@@ -1,7 +1,7 @@
 /** A session's filter list: the truth that its routes are derived from. */
 import type { SubscribeOutcome } from '../contract.ts'
 import type { Command, Response } from './command.ts'
-import type { Draft } from './draft.ts'
+import type { Draft } from './transaction.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { PART_FILTER, partStart, textKey } from './schema.ts'
 

@@ -4,10 +4,10 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
-import { decodeEntry, isReleased } from './entry.ts'
+import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { decodeGroup, type Group } from './group-record.ts'
-import { decodeHead } from './index-head.ts'
-import { decodeNode } from './nodes.ts'
+import { decodeHead } from './timer-head.ts'
+import { decodeNode } from './fencing.ts'
 import {
   decodeMarks,
   decodeNumbers,

@@ -1,6 +1,6 @@
 import type { Message } from '../../base/message.ts'
 import type { WillEffect } from './command.ts'
-import type { Box, Draft } from './draft.ts'
+import type { Box, Draft } from './transaction.ts'
 import { decodeWill, encodeWill, NEVER_SECONDS, type Numbers, type StoredWill } from './records.ts'
 import { firingKey } from './schema.ts'
 import { arm, disarm } from './timers.ts'

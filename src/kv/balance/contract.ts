@@ -1,5 +1,5 @@
 import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import type { Survey } from './survey.ts'
+import type { Survey } from './cluster-view.ts'
 
 /**
  * What balancers see and what they say. Everything here is a hint: what a proposal does is decided by the range, which

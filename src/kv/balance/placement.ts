@@ -1,7 +1,7 @@
 import type { RangeView } from './contract.ts'
-import type { Survey } from './survey.ts'
-import { holds, storesOf } from './tally.ts'
-import { counted } from './words.ts'
+import type { Survey } from './cluster-view.ts'
+import { holds, storesOf } from './replica-counts.ts'
+import { counted } from './format.ts'
 
 /** The voters that a range is heading for. */
 export interface Goal {

@@ -2,8 +2,8 @@ import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
-import type { Leaders } from './leaders.ts'
-import { CUT_OFF_MS, overdueCode } from './overdue.ts'
+import type { Leaders } from './leader-cache.ts'
+import { CUT_OFF_MS, overdueCode } from './timeout-code.ts'
 import type { RangeTransport } from './transport.ts'
 
 /** What queries need of the client they belong to. */

@@ -1,4 +1,4 @@
-import { Asks } from './asks.ts'
+import { Asks } from './pending-requests.ts'
 import type { Answer, AppliedReport, Ask } from './contract.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 

@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import { Asks } from './asks.ts'
+import { Asks } from './pending-requests.ts'
 import type { Answer, Ask } from './contract.ts'
 import { grantMaxMs, type LeaseOptions, NODE_LEASE } from './options.ts'
 import { ACTIVE_MS } from './takeover.ts'

@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
-import { Overlay } from '../range/overlay.ts'
+import { Overlay } from '../range/pending-writes-reader.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type {
   GoneHost,

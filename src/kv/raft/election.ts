@@ -1,6 +1,6 @@
 import type { ReplicaId, VoteAnswer, VoteRequest } from './contract.ts'
 import type { Outcome, Quorum } from './quorum.ts'
-import type { Replica } from './replica.ts'
+import type { Replica } from './state.ts'
 
 /**
  * One try to be elected. A pre-vote asks who would vote, and changes nobody's term: a replica that cannot win, since it

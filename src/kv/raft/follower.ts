@@ -1,7 +1,7 @@
 import type { AppendMessage, HeartbeatMessage, SnapshotMessage } from './contract.ts'
 import { tellFloor } from './election.ts'
-import { Membership } from './membership.ts'
-import type { Replica } from './replica.ts'
+import { Membership } from './conf-change.ts'
+import type { Replica } from './state.ts'
 
 /** Entries from the leader. The answer says what is on the disk, so it waits for it. */
 export function takeAppend(replica: Replica, message: AppendMessage): void {

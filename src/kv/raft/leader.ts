@@ -12,7 +12,7 @@ import type {
 import { entryBytes } from './log.ts'
 import { Idleness } from './quiesce.ts'
 import { ReadIndex } from './read-index.ts'
-import type { Replica } from './replica.ts'
+import type { Replica } from './state.ts'
 import { Replication } from './replication.ts'
 import { Transfer } from './transfer.ts'
 

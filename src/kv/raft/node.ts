@@ -22,7 +22,7 @@ import { answerVote, Campaign, givesWay, isHeeded, learnCommit, refuseVote, requ
 import { refuseOld, takeAppend, takeHeartbeat, takeSnapshot } from './follower.ts'
 import { Leader } from './leader.ts'
 import type { RaftOptions } from './options.ts'
-import { Replica } from './replica.ts'
+import { Replica } from './state.ts'
 
 /**
  * One replica of one Raft group, as a pure state machine.

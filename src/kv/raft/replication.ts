@@ -1,7 +1,7 @@
 import type { AppendAnswer, AppendMessage, Entry, HeartbeatAnswer, PeerStatus, ReplicaId } from './contract.ts'
 import { Inflights, Progress } from './progress.ts'
-import { Receipts } from './receipts.ts'
-import type { Replica } from './replica.ts'
+import { Receipts } from './received-index.ts'
+import type { Replica } from './state.ts'
 
 /** Who takes longer than this share of the shortest election timeout to have something on disk is late. */
 const LATE_SHARE = 0.25

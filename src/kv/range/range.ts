@@ -13,13 +13,13 @@ import {
   type Run,
   type SplitEntry,
 } from './entry.ts'
-import { FrontReader } from './front-reader.ts'
-import { hashWrites, joinHashes } from './hash.ts'
+import { FrontReader } from './head-cached-reader.ts'
+import { hashWrites, joinHashes } from './checksum.ts'
 import { applyMerge, encodeMergeState, type MergeState, NO_MERGE } from './merge.ts'
-import type { Outcome } from './outcome.ts'
-import { Overlay } from './overlay.ts'
+import type { Outcome } from './apply-result.ts'
+import { Overlay } from './pending-writes-reader.ts'
 import { type AppliedState, appliedKey, descriptorKey, encodeApplied, encodeDescriptor, mergeKey } from './schema.ts'
-import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './streams.ts'
+import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './client-sessions.ts'
 
 export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>

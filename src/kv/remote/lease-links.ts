@@ -1,5 +1,5 @@
 import type { HostId } from '../../base/ids.ts'
-import { ByteFieldReader, ByteFieldWriter } from '../../cluster/fields.ts'
+import { ByteFieldReader, ByteFieldWriter } from '../../cluster/binary.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Answer, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'

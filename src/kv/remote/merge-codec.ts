@@ -1,7 +1,7 @@
 import type { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { encodeDescriptor } from '../range/schema.ts'
-import type { MergeAnswer, MergeAsk } from '../store/packet.ts'
+import type { MergeAnswer, MergeAsk } from '../store/transport/packet.ts'
 
 /** Packets of merges, behind the kind and the range. */
 const STATES = ['frozen', 'thawed', 'refused'] as const

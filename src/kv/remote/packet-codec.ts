@@ -3,7 +3,7 @@ import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
-import type { Packet } from '../store/packet.ts'
+import type { Packet } from '../store/transport/packet.ts'
 import { decodeAnswer, decodeAsk, encodeAnswer, encodeAsk } from './merge-codec.ts'
 
 /**

@@ -4,7 +4,7 @@ import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../
 import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { FrameCursor } from '../raft/frame-bytes.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import type { AnswerCodec } from '../range/streams.ts'
+import type { AnswerCodec } from '../range/client-sessions.ts'
 import { BYTES } from './bytes-codec.ts'
 import {
   type CallCodec,
@@ -16,7 +16,7 @@ import {
   encodeRequest,
   serviceOf,
 } from './call-codec.ts'
-import { Receipts } from './receipts.ts'
+import { Receipts } from './memory-acks.ts'
 
 const PROPOSE: RequestChannel<Uint8Array, Uint8Array> = {
   ...{ type: 'request', number: CHANNEL.propose, name: 'propose', kind: 'deliveries', lapses: true },

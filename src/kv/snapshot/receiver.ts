@@ -13,7 +13,7 @@ import type {
   SnapshotMessage,
   SnapshotOffer,
 } from './contract.ts'
-import { type Pair, Unpacker } from './pairs.ts'
+import { type Pair, Unpacker } from './chunker.ts'
 import { emptyRange, isLast, isMarker, markerKey, recordsPrefix } from './schema.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 

@@ -10,7 +10,7 @@ import type {
   SnapshotMessage,
   SnapshotOffer,
 } from './contract.ts'
-import { Packer, type Pair } from './pairs.ts'
+import { Packer, type Pair } from './chunker.ts'
 import { isLast } from './schema.ts'
 import type { TokenBucket } from './token-bucket.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'

@@ -2,8 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import { type LeaseOptions, type MatchMessage, MatchReplica } from '../lease/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Frozen } from '../range/merge.ts'
-import type { Group } from './group.ts'
-import type { HeldAnswer, ReplicaWatcher, WatchedReplica } from './watch.ts'
+import type { Group } from './replica/raft-group.ts'
+import type { HeldAnswer, ReplicaWatcher, WatchedReplica } from './replica-observer.ts'
 
 /** What the replicas of one store share: see {@link MatchLeases}. */
 export interface LeaseHome {

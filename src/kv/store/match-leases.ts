@@ -3,7 +3,7 @@ import type { Logger } from '../../base/logging.ts'
 import { Histogram, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import { type LeaseOptions, MATCH_LEASE, type MatchMessage } from '../lease/index.ts'
 import { LeasedReplica, type LeaseHome } from './leased-replica.ts'
-import type { WatchReplicas } from './watch.ts'
+import type { WatchReplicas } from './replica-observer.ts'
 
 export interface MatchLeasesOptions {
   /** Of this store. */

@@ -3,12 +3,12 @@ import type { Logger } from '../../base/logging.ts'
 import type { ClientLimits } from '../client/routed-client.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
-import type { StreamLimits } from '../range/streams.ts'
+import type { StreamLimits } from '../range/client-sessions.ts'
 import type { StoreLimits } from './limits.ts'
-import type { Packet } from './packet.ts'
-import type { PressureLimits } from './pressure.ts'
-import type { Beginning } from './stored.ts'
-import type { WatchReplicas } from './watch.ts'
+import type { Packet } from './transport/packet.ts'
+import type { PressureLimits } from './health/admission.ts'
+import type { Beginning } from './lifecycle/bootstrap.ts'
+import type { WatchReplicas } from './replica-observer.ts'
 
 export interface StoreOptions {
   engine: Engine

@@ -15,7 +15,7 @@ import { BRIDGE_BIT, PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties, WILL } from './properties.ts'
 import { stripProperties } from './property-bytes.ts'
 import { isReasonAllowed, REASON, reasonName, reasonOfReturnCode } from './reason.ts'
-import { finish, refusal, refusalOf } from './refusal.ts'
+import { finish, refusal, refusalOf } from './decode-error.ts'
 import { readVarint, varintSize } from './varint.ts'
 
 const RESERVED_FLAG = 0x01

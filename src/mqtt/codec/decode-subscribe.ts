@@ -10,7 +10,7 @@ import type { DecodeError, Suback, Subscribe, Subscription, Unsuback, Unsubscrib
 import { PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
-import { finish } from './refusal.ts'
+import { finish } from './decode-error.ts'
 
 /** Filters in one packet: what a turn can decode. The specification sets no limit. */
 const FILTERS_MAX = 16_384

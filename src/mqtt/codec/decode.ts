@@ -17,7 +17,7 @@ import { type Direction, PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { checkTopicName, PublishView, parsePublish } from './publish.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
-import { finish, refusal, refusalOf } from './refusal.ts'
+import { finish, refusal, refusalOf } from './decode-error.ts'
 
 const CLIENT_ONLY = bits(PACKET.CONNECT, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE, PACKET.PINGREQ)
 const SERVER_ONLY = bits(PACKET.CONNACK, PACKET.SUBACK, PACKET.UNSUBACK, PACKET.PINGRESP)

@@ -4,20 +4,20 @@ import type { InboxId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
-import type { ClusterClients } from '../registry/index.ts'
+import type { ClusterClients } from '../client-registry/index.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import type { Connection } from './connection.ts'
-import type { Control } from './control.ts'
-import type { FrontEnd } from './front-end.ts'
+import type { Control } from './session-driver.ts'
+import type { FrontEnd } from './context.ts'
 import { queueLimitsOf } from './queue-limits.ts'
-import { refusedPacketIds } from './refusal-store.ts'
-import { deniedShares, isForeign, reportDenied } from './withdrawals.ts'
+import { refusedPacketIds } from '../inbound/refusal-store.ts'
+import { deniedShares, isForeign, reportDenied } from '../subscriptions/acl-revocation.ts'
 
 /** An attachment with the subscriptions that the session had. */
 export interface AttachOutcome extends Attachment {
   subscriptions: readonly InboxSubscription[]
-  /** Publishes that earlier connections refused for good: see `refused-publishes.ts`. */
+  /** Publishes that earlier connections refused for good: see `mqtt/inbound/refused-publishes.ts`. */
   refusedPacketIds: readonly number[]
 }
 

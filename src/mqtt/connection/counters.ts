@@ -1,6 +1,6 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { endedWord, refusedWord } from './reason-words.ts'
-import type { TenantTraffic } from './tenant-traffic.ts'
+import { endedWord, refusedWord } from './disconnect-reasons.ts'
+import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** The front end's figures: plain fields, counted in place, read at scrape. Messages are the sums of all tenants. */
 export class Counters implements MetricSource {

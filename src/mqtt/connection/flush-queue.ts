@@ -1,4 +1,4 @@
-import type { Output } from './output.ts'
+import type { Output } from './write-buffer.ts'
 
 /** Bytes gathered over all connections before they are written within the turn. */
 const GATHERED_BYTES_MAX = 32 * 1024 * 1024

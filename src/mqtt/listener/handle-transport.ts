@@ -9,7 +9,7 @@
 import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
-import { type Handle, lastRead, shutDown, socketOf } from './handle.ts'
+import { type Handle, lastRead, shutDown, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024

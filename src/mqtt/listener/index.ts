@@ -5,7 +5,7 @@ export { Admission } from './admission.ts'
 export type * from './contract.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
-export { Offload } from './offload/offload.ts'
+export { Offload } from './tls-offload/offload.ts'
 
 /**
  * Opens all listeners or none. `handler` gets each connection once it may speak MQTT; it must set the transport's

@@ -14,11 +14,11 @@ import type {
   StageContext,
   Transport,
 } from './contract.ts'
-import { type Handle, hookAccept, peerOf, socketOf } from './handle.ts'
+import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
 import { HandleTransport } from './handle-transport.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
-import type { Port } from './offload/messages.ts'
-import type { Offload } from './offload/offload.ts'
+import type { Port } from './tls-offload/messages.ts'
+import type { Offload } from './tls-offload/offload.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import { clearUnixPath } from './unix-path.ts'
@@ -51,7 +51,7 @@ export interface ListenerContext extends StageContext {
   certificateCheckMs?: number
   /** Runs it as soon as there is time for another connection. Default: at once. */
   pace?: (accept: () => void) => void
-  /** False: none of Node's internals (`handle.ts`). Default true. */
+  /** False: none of Node's internals (`node-internals.ts`). Default true. */
   bareHandles?: boolean
 }
 

@@ -2,7 +2,7 @@ import type { SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
 import type { Rate } from '../../plugin/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
-import type { NodeRoute, OtherNodes } from './other-nodes.ts'
+import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /** What a fanout is made from: a match, or what another node says that it matched. */

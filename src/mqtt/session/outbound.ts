@@ -12,11 +12,11 @@ import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import { PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
-import type { Traffic } from '../connection/traffic.ts'
+import type { Traffic } from '../connection/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
-import { keptBytes, Share, type Unfinished } from './share.ts'
+import { keptBytes, Share, type Unfinished } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
 
 /** Where packets are written: an output, or an array in a test. */

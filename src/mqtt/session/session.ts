@@ -13,7 +13,7 @@ import type { Attachment, Effect, FilterOutcome, Initiator, Input, Refusal } fro
 import { type Agreement, allowedExpiry, connack, keepAliveTimeoutMs, negotiate } from './negotiate.ts'
 import { subackReason } from './refusals.ts'
 import { getsRetained, judgeSubscribe } from './subscriptions.ts'
-import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './words.ts'
+import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './reason-strings.ts'
 
 /** What the node grants every session; its tenant may grant less. */
 export interface SessionLimits {

@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { ByteReader, ByteWriter } from '../../kv/range/wire.ts'
 import type { RetainLimits, RetainResult } from '../contract.ts'
-import type { Usage } from './books.ts'
+import type { Usage } from './usage-index.ts'
 import { damaged, readSlot } from './schema.ts'
 
 export type RetainCommand = SetCommand | ClearCommand | PurgeCommand | ExpireCommand | { type: 'rebuild' }

@@ -5,8 +5,8 @@ import type { Message } from '../../base/message.ts'
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import { Overlay } from '../../kv/range/overlay.ts'
-import { Books, type Counted, needsRebuild, readUsage, type Usage } from './books.ts'
+import { Overlay } from '../../kv/range/pending-writes-reader.ts'
+import { Books, type Counted, needsRebuild, readUsage, type Usage } from './usage-index.ts'
 import {
   type ClearCommand,
   decodeCommands,

@@ -18,7 +18,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
  * That makes seek-and-skip work.
  *
  * The books (counters, time index) must lie in their range and apart from topics: they stand right behind its first
- * key, and no other key holds the byte 0x00. A split leaves them with one half: see `books.ts`.
+ * key, and no other key holds the byte 0x00. A split leaves them with one half: see `usage-index.ts`.
  */
 const LEVEL_END = 0x01
 const BOOKS = 0x00

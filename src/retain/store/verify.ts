@@ -3,7 +3,7 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
-import { needsRebuild, readHead, readUsage, type Usage } from './books.ts'
+import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
 import {
   behindBooks,
   booksStart,

@@ -6,7 +6,7 @@ import {
 } from '@grpc/grpc-js'
 import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
 import { bytesMethod } from './connect.ts'
-import type { ContractFile } from './contracts.ts'
+import type { ContractFile } from './descriptors.ts'
 
 /** Of one call. */
 const UNREAD_ANSWERS_MAX = 64
@@ -37,7 +37,7 @@ export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
       }
       calls++
       call.on('close', () => calls--)
-      import('./contracts.ts').then(
+      import('./descriptors.ts').then(
         ({ CONTRACTS }) => answerAll(call, CONTRACTS),
         () => call.emit('error', { code: status.UNAVAILABLE, details: 'The files of proto/ cannot be read' }),
       )

@@ -18,7 +18,7 @@ import { logTlsFailures } from '../../base/tls-failure.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { listenerTls, type TlsOptions } from './credentials.ts'
-import { Strangers } from './strangers.ts'
+import { Strangers } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions {
   host: string

@@ -7,7 +7,7 @@ import type { Authenticator, ClockVerdict, LinkMeters, LinkOptions } from '../li
 import type { LinkTransport } from '../link/transport.ts'
 import type { Deadlines } from './deadlines.ts'
 import type { Handlers } from './handlers.ts'
-import type { Outlet } from './outlet.ts'
+import type { Outlet } from './frame-sender.ts'
 
 export interface PeersOptions {
   cluster: string

@@ -3,11 +3,11 @@ import type { HostId } from '../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
 import type { DialledWire } from '../link/transport.ts'
-import { Caller } from './caller.ts'
+import { Caller } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
-import { Outlet } from './outlet.ts'
-import { Wake } from './wake.ts'
+import { Outlet } from './frame-sender.ts'
+import { Wake } from './deadline-timer.ts'
 
 /** The link that this node opened to one peer: machine, connection, and the calls that wait for answers. */
 export class OutgoingLink {

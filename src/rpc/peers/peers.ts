@@ -24,15 +24,15 @@ import type {
 } from '../contract.ts'
 import { LinkMeters } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
-import { ComparedClocks } from './clocks.ts'
+import { ComparedClocks } from './clock-skew-monitor.ts'
 import type { PeersContext, PeersOptions } from './context.ts'
 import { DEADLINE_STEP_MS, Deadlines } from './deadlines.ts'
 import { Handlers } from './handlers.ts'
 import { IncomingLinks } from './incoming.ts'
-import { Local } from './local.ts'
+import { Local } from './in-process.ts'
 import { collectLinks } from './metrics.ts'
 import { OutgoingLink } from './outgoing.ts'
-import type { Outlet } from './outlet.ts'
+import type { Outlet } from './frame-sender.ts'
 import { PortProbe } from './port-probe.ts'
 
 interface Peer {

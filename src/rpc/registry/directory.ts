@@ -1,4 +1,4 @@
-import { rendezvous } from './choice.ts'
+import { rendezvous } from './rendezvous.ts'
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 
 /** Tenants whose name begins with `prefix` are served by instances with `tag`. */

@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Member, MemberList } from '../../../src/node/cluster/roster.ts'
-import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../../node/run-cli.ts'
+import type { Member, MemberList } from '../../../src/cluster/member-list.ts'
+import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../../cli/run-cli.ts'
 
 const POLL_MS = 50
 

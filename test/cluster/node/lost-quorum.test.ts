@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Health } from '../../../src/base/health.ts'
-import type { RangeList } from '../../../src/node/ranges/views.ts'
-import { runCli } from '../../node/run-cli.ts'
+import type { RangeList } from '../../../src/admin/ranges/views.ts'
+import { runCli } from '../../cli/run-cli.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
 const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>

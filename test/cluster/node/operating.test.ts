@@ -1,6 +1,6 @@
 import { beforeAll, expect, test, vi } from 'vitest'
-import type { StoreList } from '../../../src/node/ranges/stores.ts'
-import type { RangeInfo, RangeList } from '../../../src/node/ranges/views.ts'
+import type { StoreList } from '../../../src/admin/ranges/stores.ts'
+import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
 import { eventually, using } from './fleet.ts'
 

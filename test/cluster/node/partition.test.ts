@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { dialTcp } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
-import { Talker } from '../../durability/talker.ts'
+import { Talker } from '../../durability/test-client.ts'
 import { eventually, Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
 

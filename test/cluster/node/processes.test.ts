@@ -1,11 +1,11 @@
 import { rmSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import { beforeAll, expect, test, vi } from 'vitest'
-import type { MemberList } from '../../../src/node/cluster/roster.ts'
+import type { MemberList } from '../../../src/cluster/member-list.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { builtMain } from '../../build.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
-import { runCli, spawnCli } from '../../node/run-cli.ts'
+import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { at, freePorts } from '../underlay/shell/real-cluster.ts'
 import { eventually, facts, type NodeProcess, using } from './fleet.ts'
 

@@ -1,6 +1,6 @@
 import { connect as begin, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
-import type { RebalanceInfo } from '../../../src/node/rebalance/rebalance.ts'
+import type { RebalanceInfo } from '../../../src/admin/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { accepted } from '../../support/accepted.ts'
 import { freePorts } from '../../support/free-ports.ts'

@@ -2,7 +2,7 @@
 import { cpSync } from 'node:fs'
 import { beforeAll, expect, test, vi } from 'vitest'
 import { builtMain } from '../../build.ts'
-import { ANY_PORTS, type Finished, runCli } from '../../node/run-cli.ts'
+import { ANY_PORTS, type Finished, runCli } from '../../cli/run-cli.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
 vi.setConfig({ testTimeout: 90_000 })

@@ -1,5 +1,5 @@
 import { seededRandom } from '../../../src/base/clock.ts'
-import { reunionBoundMs } from '../../../src/cluster/underlay/core/formulas.ts'
+import { reunionBoundMs } from '../../../src/cluster/underlay/core/timeouts.ts'
 import { LAN } from '../../../src/cluster/underlay/core/index.ts'
 import { AGENTS, bytes, type OverlayHost, SimOverlay } from './sim-overlay.ts'
 

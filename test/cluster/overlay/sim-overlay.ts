@@ -7,7 +7,7 @@ import {
   type OverlayOptions,
   type Write,
 } from '../../../src/cluster/overlay/core/index.ts'
-import { hostInput } from '../../../src/cluster/overlay/host-input.ts'
+import { hostInput } from '../../../src/cluster/overlay/membership-events.ts'
 import type { UnderlayEvent } from '../../../src/cluster/underlay/core/index.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from '../underlay/sim-cluster.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { FieldReader, FieldWriter } from '../../../src/cluster/overlay/core/bytes.ts'
-import type { Hint } from '../../../src/cluster/overlay/core/hint-map.ts'
+import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, KEY_BYTES_MAX, VERSION_MAX } from '../../../src/cluster/overlay/core/options.ts'
 import {

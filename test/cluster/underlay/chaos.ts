@@ -1,5 +1,5 @@
 import { seededRandom } from '../../../src/base/clock.ts'
-import { reunionBoundMs, suspicionRange } from '../../../src/cluster/underlay/core/formulas.ts'
+import { reunionBoundMs, suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
 import { LAN, type SwimOptions } from '../../../src/cluster/underlay/core/index.ts'
 import { SimCluster, type SimHost } from './sim-cluster.ts'
 

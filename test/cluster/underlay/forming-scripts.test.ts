@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
 import type { HostId } from '../../../src/base/ids.ts'
-import { Forming } from '../../../src/cluster/underlay/core/forming.ts'
+import { Forming } from '../../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../../src/cluster/underlay/core/index.ts'
 import { goldenScripts } from '../../golden.ts'
 import { place, placeOf } from './text.ts'

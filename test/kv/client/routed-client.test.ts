@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError, type ErrorCode } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { Landscape } from '../../../src/kv/client/landscape.ts'
+import { Landscape } from '../../../src/kv/client/range-cache.ts'
 import { type ClientLimits, RoutedClient } from '../../../src/kv/client/routed-client.ts'
 import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest } from '../../../src/kv/client/transport.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import { LOST } from '../../../src/kv/range/streams.ts'
+import { LOST } from '../../../src/kv/range/client-sessions.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, text } from '../toy.ts'
 

@@ -249,7 +249,7 @@ describe('a large deleteRange', () => {
     const engine = await filled(path)
     await engine.close()
     // The record of a batch with a deleteRange and a put, made by the code that the engine uses.
-    const { Group } = await import('../../../src/kv/engine/disk/group.ts')
+    const { Group } = await import('../../../src/kv/engine/disk/write-group.ts')
     const group = new Group(new ArrayBuffer(64))
     const after: Write = { type: 'put', key: bytes('00000005'), value: bytes('after') }
     group.add({

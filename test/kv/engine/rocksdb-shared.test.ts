@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { isReference, referenceTo } from '../../../src/kv/engine/disk/shared.ts'
+import { isReference, referenceTo } from '../../../src/kv/engine/disk/value-dedup.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { MEMORY, newFolder, SMALL } from './disk-engine.ts'

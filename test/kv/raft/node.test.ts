@@ -10,7 +10,7 @@ import {
   type RaftOptions,
   type ReplicaId,
 } from '../../../src/kv/raft/index.ts'
-import { Writes } from '../../../src/kv/raft/writes.ts'
+import { Writes } from '../../../src/kv/raft/disk-stall.ts'
 import { BEGIN_INDEX, Disk, entry } from './host.ts'
 import { optionsOf, RaftWorld } from './simulation.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { RangeLog } from '../../../src/kv/store/range-log.ts'
+import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { BUGS, type Bug } from './bugs.ts'
 import { type RunOptions, run } from './run.ts'
 

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib'
 import type { ConfState, Entry, HardState, Message, Ready, ReplicaId, Status } from '../../../src/kv/raft/index.ts'
 import { FIRST_INDEX } from '../../../src/kv/range/range.ts'
-import type { Group } from '../../../src/kv/store/group.ts'
-import type { Packet } from '../../../src/kv/store/packet.ts'
+import type { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import type { DiskView } from './disk-view.ts'
 import { Violation } from './violation.ts'
 

@@ -10,7 +10,7 @@ import {
   indexOf,
   type NewcomerRecord,
   rangeOfKey,
-} from '../../../src/kv/store/raft-schema.ts'
+} from '../../../src/kv/store/replica/raft-schema.ts'
 
 export const SERVICE = 'inbox'
 const STATE_MARK = 0x73

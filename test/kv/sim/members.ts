@@ -1,6 +1,6 @@
 import type { Random } from '../../../src/base/clock.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import type { ReplicaChange } from '../../../src/kv/store/replica-change.ts'
+import type { ReplicaChange } from '../../../src/kv/store/lifecycle/replica-change.ts'
 import { oneOf } from './plan.ts'
 
 /** Any change of a range's replicas that an operator or a balancer might make; null: none comes to mind. */

@@ -1,7 +1,7 @@
 import type { Engine } from '../../../src/kv/engine/engine.ts'
 import type { Ready, Status } from '../../../src/kv/raft/index.ts'
-import { Group } from '../../../src/kv/store/group.ts'
-import { RangeLog } from '../../../src/kv/store/range-log.ts'
+import { Group } from '../../../src/kv/store/replica/raft-group.ts'
+import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 
 /** Sees what the replicas of one store take from their Raft machines. */
 export interface ReadyWatcher {

@@ -10,7 +10,7 @@ import {
   SnapshotSender,
   TokenBucket,
 } from '../../../src/kv/snapshot/index.ts'
-import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/pairs.ts'
+import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/chunker.ts'
 import { checksumOfLast, checksumOfOffer } from '../../../src/kv/snapshot/wire.ts'
 import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, plenty, put, records, senderOf } from './fixture.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Packet } from '../../../src/kv/store/packet.ts'
+import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { converged, type Held, LEFT, RIGHT, STORES, setup } from './merge-setup.ts'
 
 const isAsk = (packet: Packet) => packet.type === 'merge-ask' && !packet.thaw

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Packet } from '../../../src/kv/store/packet.ts'
+import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, text } from '../toy.ts'

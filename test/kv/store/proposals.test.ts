@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { CommandBatch } from '../../../src/kv/client/transport.ts'
 import { STORE_LIMITS } from '../../../src/kv/store/limits.ts'
-import { Proposals } from '../../../src/kv/store/proposals.ts'
+import { Proposals } from '../../../src/kv/store/replica/proposals.ts'
 
 const ignore = () => {}
 

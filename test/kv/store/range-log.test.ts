@@ -12,8 +12,8 @@ import {
   entryKey,
   indexOf,
   rangeOfKey,
-} from '../../../src/kv/store/raft-schema.ts'
-import { RangeLog } from '../../../src/kv/store/range-log.ts'
+} from '../../../src/kv/store/replica/raft-schema.ts'
+import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { bytes } from '../toy.ts'
 
 const entry = (index: number, term: number, data = `${index}`): Entry => ({

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { ClaimedConnection, ClusterClients } from '../../../src/mqtt/registry/index.ts'
+import type { ClaimedConnection, ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
 import { Harness } from './harness.ts'
 
 /** The other nodes' connections, as a test wants them. */

@@ -14,8 +14,8 @@ import {
   TenantTraffic,
 } from '../../../src/mqtt/index.ts'
 import type { ConnectionInfo } from '../../../src/mqtt/listener/index.ts'
-import type { ClusterClients } from '../../../src/mqtt/registry/index.ts'
-import type { OtherNodes } from '../../../src/mqtt/routing/other-nodes.ts'
+import type { ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
+import type { OtherNodes } from '../../../src/mqtt/routing/remote-route.ts'
 import {
   AuthGate,
   type AuthPlugin,

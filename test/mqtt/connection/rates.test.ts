@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Allowance } from '../../../src/mqtt/connection/allowance.ts'
+import { Allowance } from '../../../src/mqtt/connection/token-bucket.ts'
 import { type Client, Harness } from './harness.ts'
 
 const KIB = 1024

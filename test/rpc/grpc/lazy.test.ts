@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { runCli } from '../../node/run-cli.ts'
+import { runCli } from '../../cli/run-cli.ts'
 
 /** What gRPC stands on tells of it: the program is a few files, whichever packages are in them. */
 const preload = "process.on('exit', () => console.log(process.moduleLoadList.includes('NativeModule http2')))"

@@ -1,10 +1,10 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { compareClocks } from '../../../src/rpc/link/core/clocks.ts'
+import { compareClocks } from '../../../src/rpc/link/core/clock-skew.ts'
 import { Flow } from '../../../src/rpc/link/core/flow.ts'
 import { FrameWriter } from '../../../src/rpc/link/core/frame-writer.ts'
-import { LinkMeters } from '../../../src/rpc/link/core/meters.ts'
+import { LinkMeters } from '../../../src/rpc/link/core/metrics.ts'
 import { backoffMs } from '../../../src/rpc/link/core/options.ts'
 import {
   decodePacket,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { HostId } from '../../../src/base/ids.ts'
-import { rendezvous } from '../../../src/rpc/registry/choice.ts'
+import { rendezvous } from '../../../src/rpc/registry/rendezvous.ts'
 import type { ServiceInstance } from '../../../src/rpc/registry/contract.ts'
 import { EVERY_TENANT, ServiceDirectory } from '../../../src/rpc/registry/directory.ts'
 

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { ByteFieldReader, ByteFieldWriter } from '../../fields.ts'
+import { ByteFieldReader, ByteFieldWriter } from '../../binary.ts'
 
 /** The fields of the overlay. Values are our own. */
 export class FieldWriter extends ByteFieldWriter {

@@ -4,9 +4,9 @@ import type { HostId } from '../../../base/ids.ts'
 import { type Context, Outbox, Reply } from './context.ts'
 import { OverlayCounters } from './counters.ts'
 import type { Input, Now, Ready, Refusal, Write } from './effects.ts'
-import { memberKey, parseKey, plainKey } from './entries.ts'
-import { EntrySync } from './entry-sync.ts'
-import { HintSync } from './hint-sync.ts'
+import { memberKey, parseKey, plainKey } from './versioned-map.ts'
+import { EntrySync } from './anti-entropy.ts'
+import { HintSync } from './lww-sync.ts'
 import type { Message } from './message.ts'
 import {
   checkOverlayOptions,

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
-import { ByteFieldReader, ByteFieldWriter } from '../../fields.ts'
-import { isAddress, METADATA_BYTES_MAX, type Metadata } from './host.ts'
+import { ByteFieldReader, ByteFieldWriter } from '../../binary.ts'
+import { isAddress, METADATA_BYTES_MAX, type Metadata } from './member.ts'
 
 /** Names and ids on the wire: printable ASCII, so that a length in letters is a length in bytes. */
 export const NAME_BYTES_MAX = 64

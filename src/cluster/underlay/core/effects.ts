@@ -1,5 +1,5 @@
 import type { HostId } from '../../../base/ids.ts'
-import type { Address, ClusterId, HostView, Metadata } from './host.ts'
+import type { Address, ClusterId, HostView, Metadata } from './member.ts'
 
 /** Inputs of a running host that mean the same to the protocol and to the whole underlay. */
 export type Command =

@@ -1,5 +1,5 @@
 export type * from './effects.ts'
-export type { ClusterIdentity } from './forming.ts'
+export type { ClusterIdentity } from './bootstrap.ts'
 export {
   type Address,
   type ClusterId,
@@ -11,7 +11,7 @@ export {
   type Metadata,
   metadataBytes,
   shownState,
-} from './host.ts'
+} from './member.ts'
 export { MESSAGE_BYTES_MAX as PAYLOAD_BYTES_MAX, PAYLOAD_DATAGRAM_BYTES } from './message.ts'
 export { LAN, type SwimOptions } from './options.ts'
 export { type Input, type Persistent, type Ready, Underlay, type UnderlayOptions } from './underlay.ts'

@@ -1,5 +1,5 @@
 import type { HostId } from '../../../base/ids.ts'
-import type { Address, ClusterId, HostRecord, HostState } from './host.ts'
+import type { Address, ClusterId, HostRecord, HostState } from './member.ts'
 
 /** What hosts say to each other, over UDP and TCP alike. */
 export type Message =

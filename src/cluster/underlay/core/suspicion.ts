@@ -1,5 +1,5 @@
 import type { HostId } from '../../../base/ids.ts'
-import { remainingSuspicionMs, type SuspicionRange } from './formulas.ts'
+import { remainingSuspicionMs, type SuspicionRange } from './timeouts.ts'
 
 /** The time that one suspect has left, shortened by each further host that accuses it. */
 export class Suspicion {

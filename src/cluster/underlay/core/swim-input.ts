@@ -1,5 +1,5 @@
 import type { Command } from './effects.ts'
-import type { Address } from './host.ts'
+import type { Address } from './member.ts'
 import type { Packet } from './message.ts'
 
 /** All that can happen to a host's view of its cluster. */

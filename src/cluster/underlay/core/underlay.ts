@@ -3,7 +3,7 @@ import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import { UnderlayCounters } from './counters.ts'
 import type { Answer, Command, Datagram, Exchange, UnderlayEvent } from './effects.ts'
-import { type ClusterIdentity, Forming, type FormingInput } from './forming.ts'
+import { type ClusterIdentity, Forming, type FormingInput } from './bootstrap.ts'
 import {
   type Address,
   type ClusterId,
@@ -12,7 +12,7 @@ import {
   type HostView,
   lifeOf,
   type Metadata,
-} from './host.ts'
+} from './member.ts'
 import { viewOf } from './member-table.ts'
 import type { Packet } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'

@@ -18,7 +18,7 @@
 import { assert } from '../../../base/assert.ts'
 import type { HostId } from '../../../base/ids.ts'
 import { FieldReader, FieldWriter } from './bytes.ts'
-import { type Address, type ClusterId, type HostRecord, type HostState, INCARNATION_MAX } from './host.ts'
+import { type Address, type ClusterId, type HostRecord, type HostState, INCARNATION_MAX } from './member.ts'
 import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
 export const WIRE_VERSION = 1

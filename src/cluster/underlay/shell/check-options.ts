@@ -2,7 +2,7 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { UnderlayHostOptions } from '../contract.ts'
 import { METADATA_BYTES_MAX, metadataBytes } from '../core/index.ts'
 import { type Endpoint, isLoopback, parseEndpoint } from './addresses.ts'
-import { SECRETS_MAX } from './envelope.ts'
+import { SECRETS_MAX } from './keyring.ts'
 import type { SavedState } from './state-file.ts'
 
 /** Of a seed that names none, where ours is any. */

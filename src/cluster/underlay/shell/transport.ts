@@ -3,9 +3,9 @@ import type { Clock } from '../../../base/clock.ts'
 import { type Address, type Answer, type Datagram, type Exchange, FRAME_BYTES_MAX } from '../core/index.ts'
 import { addressOf, endpointOf, isWildcard } from './addresses.ts'
 import type { ShellCounters } from './counters.ts'
-import { type Envelope, type EnvelopeFault, SEAL_BYTES, type Way } from './envelope.ts'
-import { ExchangeClient } from './exchange-client.ts'
-import { ExchangeServer } from './exchange-server.ts'
+import { type Envelope, type EnvelopeFault, SEAL_BYTES, type Way } from './keyring.ts'
+import { ExchangeClient } from './tcp-client.ts'
+import { ExchangeServer } from './tcp-server.ts'
 import { type RemoteInfo, type Sockets, sendDatagram } from './sockets.ts'
 
 /** Of one datagram, sealed: it fits into every link's packets. */

@@ -1,6 +1,6 @@
 // @ts-check
 import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
-import { SideFile } from './side-file.js'
+import { SideFile } from './durable-marker.js'
 
 /**
  * The storage worker: the thread that lands groups of batches, since a write blocks until the disk has it.

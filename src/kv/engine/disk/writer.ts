@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import { FAMILIES } from '../engine.ts'
-import type { Group } from './group.ts'
+import type { Group } from './write-group.ts'
 
 /** What the engine asks of the storage worker: one group at a time. */
 export interface Writer {

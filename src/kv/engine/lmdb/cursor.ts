@@ -1,7 +1,7 @@
 import type { Transaction } from 'lmdb'
 import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
-import { readFailed } from '../disk/failures.ts'
+import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 import type { Tree, Walk } from './tree.js'
 

@@ -4,11 +4,11 @@ import type { RootDatabase, Transaction } from 'lmdb'
 import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
-import { GroupCommit } from '../disk/commit.ts'
+import { GroupCommit } from '../disk/group-commit.ts'
 import { countFirst } from '../disk/count.ts'
 import { diskSpace } from '../disk/disk-space.js'
-import { DiskWatch } from '../disk/disk-watch.ts'
-import { openFailed, readFailed } from '../disk/failures.ts'
+import { DiskWatch } from '../disk/disk-monitor.ts'
+import { openFailed, readFailed } from '../disk/errors.ts'
 import { type Opened, WorkerWriter, type Writer } from '../disk/writer.ts'
 import {
   type Batch,
@@ -20,7 +20,7 @@ import {
   type Family,
 } from '../engine.ts'
 import { LmdbCursor } from './cursor.ts'
-import { refuseShortFile } from './length-file.js'
+import { refuseShortFile } from './size-marker.js'
 import { type Pages, readPages } from './pages.js'
 import { loadEnvironment } from './platform.ts'
 import type { Tree } from './tree.js'
@@ -180,7 +180,7 @@ export class LmdbEngine implements Engine {
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
-    // After a failed write nobody knows what state it is in: see `lander.js`.
+    // After a failed write nobody knows what state it is in: see `batch-writer.js`.
     if (!this.#commit.failed) await this.#environment.close()
   }
 

@@ -2,7 +2,7 @@ import type Binding from 'rocksdb/binding.js'
 import type { Column, Database, IteratorOptions, NativeIterator } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
-import { readFailed } from '../disk/failures.ts'
+import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 
 const NOTHING = new Uint8Array(0)

@@ -2,7 +2,7 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import binding from 'rocksdb/binding.js'
 import { StorageWorker } from '../disk/storage-worker.js'
-import { Lander } from './lander.js'
+import { Lander } from './batch-writer.js'
 import { OWN_FAMILY } from './layout.js'
 
 /** @typedef {import('../disk/storage-worker.js').Setup & { handle: bigint, state: Int32Array, families: string[] }} Setup */

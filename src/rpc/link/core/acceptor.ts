@@ -3,10 +3,10 @@ import { unreachable } from '../../../base/assert.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind } from '../../contract.ts'
-import { type ClockVerdict, judgeClocks } from './clocks.ts'
+import { type ClockVerdict, judgeClocks } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
-import type { LinkMeters } from './meters.ts'
+import type { LinkMeters } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import {
   decodePacket,

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { assert } from '../../../base/assert.ts'
-import type { LinkMeters } from './meters.ts'
+import type { LinkMeters } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './packet.ts'
 

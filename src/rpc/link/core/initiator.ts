@@ -4,10 +4,10 @@ import type { Random } from '../../../base/clock.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { HostId } from '../../../base/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../../contract.ts'
-import { CLOCKS_APART_MS_MAX, type ClockVerdict, judgeClocks, sharesTime } from './clocks.ts'
+import { CLOCKS_APART_MS_MAX, type ClockVerdict, judgeClocks, sharesTime } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
-import type { LinkMeters } from './meters.ts'
+import type { LinkMeters } from './metrics.ts'
 import { backoffMs, type LinkOptions } from './options.ts'
 import {
   type ChallengePacket,

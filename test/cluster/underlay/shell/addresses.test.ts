@@ -7,7 +7,7 @@ import {
   isWildcard,
   parseEndpoint,
 } from '../../../../src/cluster/underlay/shell/addresses.ts'
-import { advertisedAddress, listenIp, lookupSeeds } from '../../../../src/cluster/underlay/shell/names.ts'
+import { advertisedAddress, listenIp, lookupSeeds } from '../../../../src/cluster/underlay/shell/dns.ts'
 
 describe('texts', () => {
   test.each([

@@ -1,0 +1,275 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { HostId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import {
+  type DecommissionPlan,
+  decommissionPlan,
+  type Landscape,
+  type Rules,
+  type StoreView,
+} from '../../kv/balance/index.ts'
+import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
+import { Forgotten } from '../../kv/controller/unknown-stores.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { Names } from '../node-names.ts'
+
+export interface DepartureOptions {
+  meta: MetaRanges
+  state(): MetaState
+  self: HostId
+  names: Names
+  landscape(): Landscape
+  /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
+  unreachable?(): Promise<readonly string[]>
+  rules(): Rules
+  /** Ranges of which this store holds something. */
+  held(): number
+  /** It leads the cluster's own records, and so speaks for nodes that are dead. */
+  leadsMeta(): boolean
+  /** This node is no part of the cluster any more: it stops for ever. */
+  depart(): void
+  clock: Clock
+  log: Logger
+}
+
+export interface DepartureInfo {
+  node: string
+  id: HostId
+  state: 'member' | 'leaving' | 'gone'
+  /** In sentences with names; null: it is gone. */
+  plan: DecommissionPlan | null
+}
+
+const LOOK_MS = 1_000
+/** What is heard of ranges is late: it must say so often, one after the other, that nothing is left. */
+const LOOKS = 5
+/** From so many members on, those that gossip has forgotten make room for new ones. */
+const MEMBERS_MANY = META_LIMITS.membersMax / 2
+/** Beside the day after which gossip forgets who is dead: a leader that has just begun knows little of others. */
+const FORGOTTEN_MS = 3_600_000
+/** From so many on, all that are dead do, after this time: such as a container without a disk that starts again and again. */
+const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
+const DEAD_MS = 600_000
+/** How long to wait for an election, or for the local copy of the meta range to apply a write, and how often to check. */
+const WAIT_MS_MAX = 5_000
+const WAIT_POLL_MS = 100
+/** Maximum ranges that an error message lists. */
+const LISTED_MAX = 5
+/** All records lie in one range. */
+const ANY_KEY = new Uint8Array(1)
+
+/**
+ * Nodes that leave for ever: asked for here, done by the balancers, and ended by the node itself when nothing is left on
+ * it, or by the leader of the cluster's own records where the node is dead.
+ */
+export class Departure {
+  readonly #options: DepartureOptions
+  /** Looks at which nothing was left, by host. */
+  readonly #empty = new Map<string, number>()
+  readonly #forgotten = new Forgotten()
+  #stopTimer: (() => void) | null = null
+  #stopped = false
+
+  constructor(options: DepartureOptions) {
+    this.#options = options
+  }
+
+  start(): void {
+    this.#stopTimer = this.#options.clock.after(LOOK_MS, () => {
+      this.#look()
+      this.#makeRoom()
+      if (!this.#stopped) this.start()
+    })
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#stopTimer?.()
+  }
+
+  /** How far it is, or what it would take. */
+  info(nameOrId: string, unreachable: readonly string[] = []): DepartureInfo {
+    const { state, names } = this.#options
+    if (state().gone.has(nameOrId))
+      return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
+    // Gossip forgets who is dead for long, and its replicas still name it.
+    const id = state().members.has(nameOrId) ? (nameOrId as HostId) : names.find(nameOrId)
+    if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
+    const leaving = state().members.get(id)?.leaving === true
+    return {
+      node: names.of(id),
+      id,
+      state: leaving ? 'leaving' : 'member',
+      plan: this.#named(this.#plan(id, unreachable)),
+    }
+  }
+
+  /** @param yes in spite of what will be worse */
+  async begin(nameOrId: string, yes: boolean): Promise<DepartureInfo> {
+    const { id } = this.info(nameOrId)
+    const unreachable = (await this.#options.unreachable?.()) ?? []
+    const info = await this.#afterElections(nameOrId, unreachable)
+    if (info.plan === null) return info
+    const refusal = refusalOf(info, yes || info.state === 'leaving')
+    if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
+    if (info.state === 'leaving') return info
+    await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
+    // Concurrent decommissions each passed the check without the other. The one that was committed later now sees both.
+    await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
+    const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
+    if (conflict === null) return { ...info, state: 'leaving' }
+    await this.#write({ type: 'leave', host: id, leaving: false }, info.node)
+    throw new BrokerError('CONFLICT', conflict)
+  }
+
+  async cancel(nameOrId: string): Promise<DepartureInfo> {
+    const info = this.info(nameOrId)
+    if (info.state === 'gone') throw new BrokerError('CONFLICT', `${info.node} is gone: that cannot be taken back`)
+    await this.#write({ type: 'leave', host: info.id, leaving: false }, info.node)
+    return { ...info, state: 'member' }
+  }
+
+  /** A range also has no leader for a moment during an election or a handover, which is no reason to refuse. */
+  async #afterElections(nameOrId: string, unreachable: readonly string[]): Promise<DepartureInfo> {
+    await this.#waitWhile(() => {
+      const { plan } = this.info(nameOrId, unreachable)
+      if (plan === null || plan.refused.length === 0 || plan.restart.length > 0) return false
+      return this.#options.landscape().ranges.some(({ leaderStore }) => leaderStore === null)
+    })
+    return this.info(nameOrId, unreachable)
+  }
+
+  async #waitWhile(condition: () => boolean): Promise<void> {
+    const { clock } = this.#options
+    const untilMs = clock.monotonic() + WAIT_MS_MAX
+    while (condition() && clock.monotonic() < untilMs) {
+      await new Promise<void>((resolve) => void clock.after(WAIT_POLL_MS, resolve))
+    }
+  }
+
+  #look(): void {
+    const { state, self } = this.#options
+    for (const { host, leaving } of state().members.values()) {
+      const empty = leaving && this.#speaksFor(host) && this.#plan(host).done && (host !== self || this.#isEmpty())
+      const looks = empty ? (this.#empty.get(host) ?? 0) + 1 : 0
+      this.#empty.set(host, looks)
+      if (looks >= LOOKS) {
+        this.#empty.delete(host)
+        void this.#end(host)
+      }
+    }
+  }
+
+  /** Nodes that are replaced and that nobody decommissions would keep new ones out at last: one at a time is written off. */
+  #makeRoom(): void {
+    const { state, leadsMeta, names, log } = this.#options
+    if (state().members.size < MEMBERS_MANY || !leadsMeta()) return
+    const host = this.#findGone()
+    if (host === null) return
+    this.#write({ type: 'leave', host, leaving: true }, names.of(host)).catch((error: unknown) => {
+      log.debug({ err: error, host }, 'A node that is gone cannot be written off yet')
+    })
+  }
+
+  /** A member that holds nothing and has been dead for long. */
+  #findGone(): HostId | null {
+    const { members } = this.#options.state()
+    const { stores, ranges, gaps = [] } = this.#options.landscape()
+    if (gaps.length > 0) return null
+    const holding = new Set(ranges.flatMap(({ descriptor }) => descriptor.replicas.map(({ store }) => store)))
+    const known = new Map(stores.map((store) => [store.id, store]))
+    const missed = this.#forgotten.look(members.keys(), new Set(known.keys()), this.#options.clock.monotonic())
+    for (const { host, leaving } of members.values()) {
+      if (leaving || holding.has(host)) continue
+      const store = known.get(host)
+      const isDead = store?.alive === false && store.deadForMs >= DEAD_MS
+      if (isDead && members.size >= MEMBERS_TOO_MANY) return host
+      if ((missed.get(host) ?? 0) >= FORGOTTEN_MS) return host
+    }
+    return null
+  }
+
+  #speaksFor(host: HostId): boolean {
+    const { self, leadsMeta, landscape } = this.#options
+    if (host === self) return true
+    return leadsMeta() && landscape().stores.every(({ id, alive }) => id !== host || !alive)
+  }
+
+  /** Whoever hears of no range knows nothing. */
+  #isEmpty(): boolean {
+    const { held, landscape } = this.#options
+    return held() === 0 && landscape().ranges.length > 0
+  }
+
+  async #end(host: HostId): Promise<void> {
+    const { names, log, self, depart } = this.#options
+    try {
+      await this.#write({ type: 'gone', host }, names.of(host))
+    } catch (error) {
+      log.warn({ err: error, host }, 'A node that left cannot be written off yet')
+      return
+    }
+    log.info({ host }, `Node ${names.of(host)} holds nothing any more, and is gone for ever`)
+    if (host === self) depart()
+  }
+
+  async #write(command: MetaCommand, node: string): Promise<void> {
+    const answer = await this.#options.meta.mutate(ANY_KEY, command)
+    if (answer.type === 'done' || answer.reason === 'gone') return
+    throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${answer.detail}`)
+  }
+
+  #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {
+    const { rules, state, clock } = this.#options
+    const landscape = this.#options.landscape()
+    const stores = landscape.stores.map((store) =>
+      unreachable.includes(store.id) ? { ...store, alive: false } : store,
+    )
+    // After `recover`, a lost node is still a member, but neither gossip nor any range names it.
+    if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
+    return decommissionPlan({ ...landscape, stores }, clock.now(), rules(), host)
+  }
+
+  #named(plan: DecommissionPlan): DecommissionPlan {
+    const { names } = this.#options
+    const named = (texts: readonly string[]) => texts.map((text) => names.inText(text))
+    const remaining = plan.remaining.map((each) => ({ ...each, waits: names.inText(each.waits) }))
+    const restart = plan.restart.map((id) => names.of(id)).sort()
+    return { ...plan, restart, refused: named(plan.refused), warnings: named(plan.warnings), remaining }
+  }
+}
+
+function forgottenStore(id: string): StoreView {
+  return {
+    id,
+    zone: '',
+    alive: false,
+    deadForMs: 0,
+    decommissioning: false,
+    draining: false,
+    roles: [],
+    freeBytes: 0,
+    diskBytes: 0,
+    full: false,
+  }
+}
+
+/** Returns why the node must not be decommissioned now, or null. `yes` accepts the warnings, but never a refusal. */
+export function refusalOf({ node, plan }: DepartureInfo, yes: boolean): string | null {
+  if (plan === null) return null
+  // The CLI also passes plans from nodes of an older release, which have no `restart`.
+  const { refused, warnings, restart = [] } = plan
+  if (refused.length === 0) {
+    return warnings.length === 0 || yes ? null : `${node} is not decommissioned without --yes: ${listed(warnings)}`
+  }
+  const refusal = `Cannot decommission ${node}: ${listed(refused)}`
+  if (restart.length === 0) return refusal
+  const heal = `Restarting the nodes that are down (${restart.join(', ')}) with their data directories heals the range`
+  return `${refusal}. ${heal}. If their data is lost permanently, run \`flockmq recover\` on a surviving replica first.`
+}
+
+function listed(sentences: readonly string[]): string {
+  const rest = sentences.length > LISTED_MAX ? `; and ${sentences.length - LISTED_MAX} more` : ''
+  return sentences.slice(0, LISTED_MAX).join('; ') + rest
+}

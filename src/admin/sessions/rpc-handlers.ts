@@ -1,0 +1,96 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { compareTexts } from '../../base/top-k.ts'
+import type {
+  Elsewhere,
+  OpenPage,
+  OpenSession,
+  OpenSessions,
+  Subscribed,
+  SubscribeWish,
+  TenantPage,
+} from '../../mqtt/index.ts'
+import type { Control, Question } from '../../rpc/admin-rpc.ts'
+
+/** Sessions, or subscriptions, in one answer. */
+export const PAGE_MAX = 1_000
+
+/** What nodes ask each other of the clients that are connected to them. */
+export type SessionQuestion =
+  | { ask: 'tenants'; after: string; limit: number }
+  | { ask: 'sessions'; tenant: TenantId; after: string; prefix: string; limit: number }
+  | { ask: 'session'; tenant: TenantId; client: string }
+  | { ask: 'session-end'; tenant: TenantId; client: string; elsewhere: Elsewhere | null }
+  | { ask: 'session-filters'; tenant: TenantId; client: string; after: string; limit: number }
+  | { ask: 'session-subscribe'; tenant: TenantId; client: string; wish: SubscribeWish }
+  | { ask: 'subscribers'; tenant: TenantId; filters: string[]; limit: number }
+  | { ask: 'session-unsubscribe'; tenant: TenantId; client: string; filter: string }
+
+/** Null: that client is not connected there. */
+export interface SessionAnswers {
+  tenants: TenantPage
+  sessions: OpenPage
+  session: { session: OpenSession | null }
+  'session-end': { ended: boolean }
+  'session-filters': { page: FilterPage | null }
+  'session-subscribe': { reasonCode: number | null }
+  /** By filter, in the order of the question. */
+  subscribers: { subscribers: { total: number; clients: string[] }[] }
+  'session-unsubscribe': { existed: boolean | null }
+}
+
+export interface FilterPage {
+  subscriptions: Subscribed[]
+  next: string | null
+}
+
+/** Answers for this node. @param sessions null: it serves no clients */
+export function answerForSessions(control: Control, sessions: OpenSessions | null): void {
+  const on = <Ask extends SessionQuestion['ask']>(
+    ask: Ask,
+    answer: (question: Extract<SessionQuestion, { ask: Ask }>, sessions: OpenSessions) => Reply<SessionAnswers[Ask]>,
+  ) => {
+    control.handle(ask, (question) => {
+      if (sessions === null) throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell of clients: this node serves none')
+      return answer(checked(question) as Extract<SessionQuestion, { ask: Ask }>, sessions)
+    })
+  }
+  on('tenants', (page, open) => open.tenants(page))
+  on('sessions', ({ tenant, ...page }, open) => open.page(tenant, page))
+  on('session', ({ tenant, client }, open) => ({ session: open.find(tenant, client) }))
+  on('session-end', async ({ tenant, client, elsewhere }, open) => ({
+    ended: await open.end(tenant, client, elsewhere),
+  }))
+  on('session-filters', ({ tenant, client, after, limit }, open) => {
+    const subscriptions = open.subscriptions(tenant, client)
+    return { page: subscriptions === null ? null : pageOfFilters(subscriptions, after, limit) }
+  })
+  on('session-subscribe', async ({ tenant, client, wish }, open) => ({
+    reasonCode: await open.subscribe(tenant, client, wish),
+  }))
+  on('subscribers', ({ tenant, filters, limit }, open) => ({
+    subscribers: filters.map((filter) => open.subscribers(tenant, filter, limit)),
+  }))
+  on('session-unsubscribe', async ({ tenant, client, filter }, open) => ({
+    existed: await open.unsubscribe(tenant, client, filter),
+  }))
+}
+
+type Reply<Answer> = Answer | Promise<Answer>
+
+/** In the order of their filters. */
+export function pageOfFilters(subscriptions: readonly Subscribed[], after: string, limit: number): FilterPage {
+  const behind = subscriptions.filter(({ filter }) => compareTexts(filter, after) > 0)
+  behind.sort((a, b) => compareTexts(a.filter, b.filter))
+  const page = behind.slice(0, limit).map(({ filter, options }) => ({ filter, options }))
+  return { subscriptions: page, next: behind.length > limit ? page.at(-1)!.filter : null }
+}
+
+/** What comes from another node is looked at like anything from the wire, as far as it could do harm. */
+function checked(question: Question): Question {
+  const { tenant = '', client = '', after = '', prefix = '', filter = '', limit = 1 } = question
+  const texts = [tenant, client, after, prefix, filter].every((text) => typeof text === 'string')
+  const few = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX
+  if (texts && few) return question
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot answer "${question.ask}": the question is not understood`)
+}

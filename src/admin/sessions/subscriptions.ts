@@ -1,0 +1,136 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, type ErrorCode } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Inbox, InboxHead } from '../../inbox/index.ts'
+import { reasonName } from '../../mqtt/codec/index.ts'
+import type { Subscribed, SubscribeWish } from '../../mqtt/index.ts'
+import type { SilentNode } from '../../rpc/broadcast.ts'
+import { pageOfFilters } from './rpc-handlers.ts'
+import type { AwaySubscriptions } from './offline-subscriptions.ts'
+import { keyOf, type Sessions, unknown } from './sessions.ts'
+
+export interface SubscriptionInfo {
+  /** With `$share/...` where it is shared. */
+  filter: string
+  qos: number
+  noLocal: boolean
+  retainAsPublished: boolean
+  /** 0 = none. */
+  subscriptionId: number
+}
+
+export interface SubscriptionList {
+  subscriptions: SubscriptionInfo[]
+  next: string | null
+}
+
+export interface SubscriptionsOptions {
+  sessions: Sessions
+  inbox: Inbox
+  stored: AwaySubscriptions
+  clock: Clock
+}
+
+/** A client that comes or goes is between its node and its inbox for a moment. */
+const ATTEMPTS = 5
+const AGAIN_MS = 100
+
+/** Of SUBACK: others are faults of what was asked for. */
+const CODES: Readonly<Record<number, ErrorCode>> = {
+  128: 'UNAVAILABLE',
+  131: 'UNAVAILABLE',
+  135: 'NOT_AUTHORIZED',
+  136: 'UNAVAILABLE',
+  137: 'UNAVAILABLE',
+  139: 'CLOSED',
+  142: 'CONFLICT',
+  151: 'QUOTA_EXCEEDED',
+}
+
+/** The subscriptions of a client, from outside: at its connection while it has one, else in its stored session. */
+export class SessionSubscriptions {
+  readonly #options: SubscriptionsOptions
+
+  constructor(options: SubscriptionsOptions) {
+    this.#options = options
+  }
+
+  async list(tenant: TenantId, client: string, page: { after: string; limit: number }): Promise<SubscriptionList> {
+    const { sessions, inbox } = this.#options
+    const found = await this.#either(
+      ...[tenant, client],
+      async () => {
+        const { answer, silent } = await sessions.askItsNode({ ask: 'session-filters', tenant, client, ...page })
+        return { result: answer?.page ?? null, silent }
+      },
+      async (head) => pageOfFilters(await inbox.subscriptions(head), page.after, page.limit),
+    )
+    return { subscriptions: found.subscriptions.map(infoOf), next: found.next }
+  }
+
+  /** As if the client had sent a SUBSCRIBE; resolves with the subscription as it was granted. */
+  async add(tenant: TenantId, client: string, wish: SubscribeWish): Promise<SubscriptionInfo> {
+    const { sessions, stored } = this.#options
+    const reasonCode = await this.#either(
+      ...[tenant, client],
+      async () => {
+        const { answer, silent } = await sessions.askItsNode({ ask: 'session-subscribe', tenant, client, wish })
+        return { result: answer?.reasonCode ?? null, silent }
+      },
+      (head) => stored.subscribe(head, wish),
+    )
+    if (reasonCode >= 0x80) {
+      const message = `Cannot subscribe client "${client}" to "${wish.filter}": ${reasonName(reasonCode)}`
+      throw new BrokerError(CODES[reasonCode] ?? 'INVALID_ARGUMENT', message)
+    }
+    const { filter, noLocal, retainAsPublished, subscriptionId } = wish
+    return { filter, qos: reasonCode, noLocal, retainAsPublished, subscriptionId }
+  }
+
+  async remove(tenant: TenantId, client: string, filter: string): Promise<{ filter: string }> {
+    const { sessions, stored } = this.#options
+    const existed = await this.#either(
+      ...[tenant, client],
+      async () => {
+        const { answer, silent } = await sessions.askItsNode({ ask: 'session-unsubscribe', tenant, client, filter })
+        return { result: answer?.existed ?? null, silent }
+      },
+      (head) => stored.unsubscribe(head, filter),
+    )
+    if (existed) return { filter }
+    throw new BrokerError('NOT_FOUND', `Client "${client}" has not subscribed to "${filter}"`)
+  }
+
+  /**
+   * Where the client is connected, its node does it; else it is done to what is stored.
+   * @param online null: no node that answered has the client
+   */
+  async #either<Result>(
+    tenant: TenantId,
+    client: string,
+    online: () => Promise<{ result: Result | null; silent: SilentNode[] }>,
+    offline: (head: InboxHead) => Promise<Result>,
+  ): Promise<Result> {
+    const { inbox, clock } = this.#options
+    for (let left = ATTEMPTS; ; left--) {
+      const { result, silent } = await online()
+      if (result !== null) return result
+      const head = await inbox.head(keyOf(tenant, client))
+      if (head === null) throw unknown(client, silent)
+      try {
+        if (head.connection === null) return await offline(head)
+      } catch (error) {
+        // It has come back.
+        if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
+      }
+      if (left === 0 || silent.length > 0) {
+        throw new BrokerError('UNAVAILABLE', `Client "${client}" is connected to a node that does not answer now`)
+      }
+      await new Promise<void>((resolve) => clock.after(AGAIN_MS, resolve))
+    }
+  }
+}
+
+function infoOf({ filter, options }: Subscribed): SubscriptionInfo {
+  return { filter, ...options }
+}

@@ -1,0 +1,69 @@
+import { BrokerError } from '../../base/errors.ts'
+import { FirstTexts, isBehind } from '../../base/top-k.ts'
+import type { SettingsSource } from '../../plugin/index.ts'
+import type { Control } from '../../rpc/admin-rpc.ts'
+import type { Everywhere } from '../../rpc/broadcast.ts'
+import type { Services } from '../../node/services.ts'
+import { PAGE_MAX } from './rpc-handlers.ts'
+import type { Sessions } from './sessions.ts'
+import { mergeTenants, type TenantList, type TenantParts } from './views.ts'
+
+const ASK = 'tenants-stored'
+
+export interface TenantListerOptions {
+  control: Pick<Control, 'handle'>
+  /** All nodes: any may lead ranges. */
+  everywhere: Everywhere
+  sessions: Pick<Sessions, 'ask'>
+  services: Pick<Services, 'storedByTenant'>
+  settings: Pick<SettingsSource, 'named'>
+}
+
+interface Page {
+  after: string
+  limit: number
+}
+
+/** The tenants that the cluster knows of: by a client, by what is stored, or by settings of their own. */
+export class TenantLister {
+  readonly #options: TenantListerOptions
+
+  constructor(options: TenantListerOptions) {
+    this.#options = options
+    options.control.handle(ASK, ({ after, limit }) => {
+      const few = typeof limit === 'number' && Number.isInteger(limit) && limit >= 1 && limit <= PAGE_MAX
+      if (few && typeof after === 'string') return this.#here({ after, limit })
+      throw new BrokerError('INVALID_ARGUMENT', `Cannot answer "${ASK}": the question is not understood`)
+    })
+  }
+
+  async list(page: Page): Promise<TenantList> {
+    const { sessions, everywhere } = this.#options
+    const [open, stored] = await Promise.all([
+      sessions.ask({ ask: 'tenants', ...page }),
+      everywhere.ask<TenantParts>({ ask: ASK, ...page }),
+    ])
+    const pages = [...open.answers, ...stored.answers].map(({ answer }) => answer)
+    const silent = new Map([...open.silent, ...stored.silent].map((each) => [each.node, each]))
+    return { ...mergeTenants(pages, page.limit), silent: [...silent.values()] }
+  }
+
+  /** In ranges that this node leads, and in its settings: configurations of nodes may differ. */
+  #here({ after, limit }: Page): TenantParts {
+    const { sessions, retained } = this.#options.services.storedByTenant()
+    const configured = this.#options.settings.named()
+    const first = new FirstTexts(limit)
+    const isNext = isBehind(after)
+    for (const tenant of new Set([...sessions.keys(), ...retained.keys(), ...configured])) {
+      if (isNext(tenant)) first.add(tenant)
+    }
+    const { texts, more } = first.finish()
+    const tenants = texts.map((tenant) => ({
+      tenant,
+      sessions: sessions.get(tenant)?.sessions ?? 0,
+      retained: retained.get(tenant)?.topics ?? 0,
+      configured: configured.has(tenant),
+    }))
+    return { tenants, until: more ? texts.at(-1)! : null }
+  }
+}

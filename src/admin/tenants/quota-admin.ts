@@ -1,0 +1,82 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import {
+  isTenantName,
+  limitOf,
+  type Quotas,
+  RESOURCES,
+  type Resource,
+  type SettingsSource,
+} from '../../plugin/index.ts'
+import type { Retain } from '../../retain/index.ts'
+import type { Control } from '../../rpc/admin-rpc.ts'
+import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
+
+/** What a tenant has of something, or used of it in the last second, on all nodes together. */
+export interface QuotaInfo {
+  /** Its limit is the setting of that name with `Max`. */
+  name: Resource
+  kind: 'total' | 'rate'
+  /** Null: its ranges do not answer now. */
+  used: number | null
+  /** Null: none. */
+  limit: number | null
+}
+
+export interface QuotaList {
+  tenant: TenantId
+  quotas: QuotaInfo[]
+  /** Nodes whose part is missing. */
+  silent: SilentNode[]
+}
+
+export interface QuotaDeskOptions {
+  everywhere: Everywhere
+  settings: Pick<SettingsSource, 'of'>
+  retain: Pick<Retain, 'usage'>
+}
+
+type Usage = Record<Resource, number>
+
+/** Answers for this node. */
+export function answerForQuotas(control: Pick<Control, 'handle'>, quotas: Pick<Quotas, 'usage'>): void {
+  control.handle('quotas', ({ tenant }) => {
+    if (typeof tenant === 'string' && isTenantName(tenant)) return quotas.usage(tenant as TenantId)
+    throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell of quotas: the question names no tenant')
+  })
+}
+
+/** What operators see of quotas. */
+export class QuotaDesk {
+  readonly #options: QuotaDeskOptions
+
+  constructor(options: QuotaDeskOptions) {
+    this.#options = options
+  }
+
+  async list(tenant: TenantId): Promise<QuotaList> {
+    const { everywhere, settings, retain } = this.#options
+    const [{ answers, silent }, retained] = await Promise.all([
+      everywhere.ask<Usage>({ ask: 'quotas', tenant }),
+      retain.usage(tenant).catch(unknownUsage),
+    ])
+    const limits = settings.of(tenant)
+    const quotas = (Object.keys(RESOURCES) as Resource[]).map((name): QuotaInfo => {
+      const limit = limitOf(limits, name)
+      const used = answers.reduce((sum, { answer }) => sum + (answer[name] ?? 0), 0)
+      return { name, kind: RESOURCES[name], used: Math.round(used), limit: limit === Infinity ? null : limit }
+    })
+    // Its ranges count it, and are asked before each message is kept.
+    const kept = new Map<Resource, number | null>([
+      ['retainTopics', retained.topics],
+      ['retainBytes', retained.bytes],
+    ])
+    const usedOf = ({ name, used }: QuotaInfo) => (kept.has(name) ? kept.get(name)! : used)
+    return { tenant, quotas: quotas.map((each) => ({ ...each, used: usedOf(each) })), silent }
+  }
+}
+
+function unknownUsage(error: unknown): { topics: null; bytes: null } {
+  if (error instanceof BrokerError) return { topics: null, bytes: null }
+  throw error
+}

@@ -1,0 +1,34 @@
+import type { Logger } from '../../base/logging.ts'
+import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
+import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
+import { isRuleTag } from '../../cluster/tags.ts'
+
+/** Section of the settings in the `meta` range: one record a rule, under its prefix. */
+export const TRAFFIC_SECTION = 'traffic'
+
+export function encodeRule({ tag, otherwise }: TrafficRule): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify({ tag, otherwise }))
+}
+
+/** Null: another version wrote it. */
+export function decodeRule({ name, value }: Setting): TrafficRule | null {
+  try {
+    const { tag, otherwise } = JSON.parse(new TextDecoder().decode(value)) as Partial<TrafficRule>
+    const isKnown = typeof tag === 'string' && isRuleTag(tag) && (otherwise === 'any' || otherwise === 'none')
+    return isKnown ? { prefix: name, tag, otherwise } : null
+  } catch {
+    return null
+  }
+}
+
+/** Rules that operators have set are in force here as soon as this node's replica has them. */
+export function followRules(meta: Pick<MetaObserver, 'watch'>, directory: ServiceDirectory, log: Logger): void {
+  meta.watch((change) => {
+    if (change.type === 'setting-removed' && change.section === TRAFFIC_SECTION) return directory.unset(change.name)
+    if (change.type !== 'setting' || change.setting.section !== TRAFFIC_SECTION) return
+    const rule = decodeRule(change.setting)
+    if (rule !== null) return directory.set(rule)
+    log.warn({ prefix: change.setting.name }, 'A traffic rule that this version does not know is left out')
+    directory.unset(change.setting.name)
+  })
+}

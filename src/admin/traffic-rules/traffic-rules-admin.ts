@@ -1,0 +1,95 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetaCommand } from '../../kv/meta/index.ts'
+import { isTenantName } from '../../auth/identity.ts'
+import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { Names } from '../node-names.ts'
+import { isRuleTag } from '../../cluster/tags.ts'
+import { encodeRule, TRAFFIC_SECTION } from './records.ts'
+
+export interface TrafficDeskOptions {
+  meta: MetaRanges
+  directory: ServiceDirectory
+  names: Names
+  log: Logger
+}
+
+export interface TrafficRuleInfo extends TrafficRule {
+  /** Those with the tag that take clients now, each with what clients are told; null: it cannot be named to them. */
+  nodes: { node: string; reference: string | null }[]
+}
+
+export interface TrafficList {
+  rules: TrafficRuleInfo[]
+}
+
+/** All records lie in one range. */
+const ANY_KEY = new Uint8Array(1)
+const RULES_MAX = 1_000
+
+/** What operators see and set of traffic rules, in the whole cluster. */
+export class TrafficDesk {
+  readonly #options: TrafficDeskOptions
+
+  constructor(options: TrafficDeskOptions) {
+    this.#options = options
+  }
+
+  list(): TrafficList {
+    return { rules: this.#options.directory.rules.map((rule) => this.#infoOf(rule)) }
+  }
+
+  /** Adds the rule, or replaces that of its prefix. @param by who asks, for the log */
+  async set(rule: TrafficRule, by: string): Promise<TrafficRuleInfo> {
+    const { directory, log } = this.#options
+    const { prefix, tag } = rule
+    checkPrefix(prefix)
+    if (!isRuleTag(tag)) {
+      const allowed = 'it must be one of node.tags, 1 to 64 letters, digits and _ . : / -, or zone=ZONE'
+      throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is no tag: ${allowed}`)
+    }
+    const { rules } = directory
+    if (rules.length >= RULES_MAX && !rules.some((other) => other.prefix === prefix)) {
+      throw new BrokerError('QUOTA_EXCEEDED', `There are ${RULES_MAX} traffic rules already: remove one first`)
+    }
+    await this.#write(prefix, encodeRule(rule))
+    log.info({ ...rule, by }, 'A traffic rule was set')
+    return this.#infoOf(rule)
+  }
+
+  async remove(prefix: string, by: string): Promise<{ prefix: string }> {
+    checkPrefix(prefix)
+    const { meta, log } = this.#options
+    // This node may not have heard of it yet.
+    const answer = await meta.query(ANY_KEY, { type: 'setting', section: TRAFFIC_SECTION, name: prefix })
+    if (answer.type === 'setting' && answer.setting === null) {
+      throw new BrokerError('NOT_FOUND', `There is no traffic rule for "${prefix}"`)
+    }
+    await this.#write(prefix, null)
+    log.info({ prefix, by }, 'A traffic rule was removed')
+    return { prefix }
+  }
+
+  async #write(prefix: string, value: Uint8Array | null): Promise<void> {
+    // Whatever it was: a rule is always set as a whole.
+    const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
+    const command: MetaCommand = { type: 'set', changes: [change] }
+    const answer = await this.#options.meta.mutate(ANY_KEY, command)
+    if (answer.type === 'done') return
+    const code = answer.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
+    throw new BrokerError(code, `Cannot change the traffic rule for "${prefix}": ${answer.detail}`)
+  }
+
+  #infoOf(rule: TrafficRule): TrafficRuleInfo {
+    const { directory, names } = this.#options
+    const nodes = directory.tagged(rule.tag).map(({ node, reference }) => ({ node: names.of(node), reference }))
+    return { ...rule, nodes: nodes.sort((a, b) => (a.node < b.node ? -1 : 1)) }
+  }
+}
+
+function checkPrefix(prefix: string): void {
+  if (prefix === EVERY_TENANT || isTenantName(prefix)) return
+  const allowed = `how tenants' names begin, 1 to 64 letters, digits and _ . : @ -, or "${EVERY_TENANT}" for all of them`
+  throw new BrokerError('INVALID_ARGUMENT', `"${prefix.slice(0, 100)}" is no prefix: it must be ${allowed}`)
+}

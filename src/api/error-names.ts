@@ -1,0 +1,19 @@
+import type { ApiRoute } from './index.ts'
+import { BrokerError } from '../base/errors.ts'
+import type { Names } from '../admin/node-names.ts'
+
+/** The same routes: where they fail, operators read the names of nodes in place of their ids. */
+export function namingRoutes(routes: readonly ApiRoute[], names: Pick<Names, 'inText'>): ApiRoute[] {
+  const told = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
+    try {
+      return await answer()
+    } catch (error) {
+      if (!(error instanceof BrokerError)) throw error
+      throw new BrokerError(error.code, names.inText(error.message), { cause: error })
+    }
+  }
+  return routes.map((route) => {
+    if ('answer' in route) return { ...route, answer: (request) => told(() => route.answer(request)) }
+    return { ...route, stream: (request, sink) => told(() => route.stream(request, sink)) }
+  })
+}

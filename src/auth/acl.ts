@@ -1,0 +1,173 @@
+import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../base/topic.ts'
+import type { TopicTemplate } from './acl-template.ts'
+import { filterCovers, filtersOverlap } from './filter-subset.ts'
+import { globMatches } from './glob.ts'
+
+/**
+ * Ordered rules about topics. The first rule that fits the client and the topic decides; where none does, `byDefault`.
+ *
+ * A subscription is judged as the set of all topics that it could bring: it is allowed only if one allowed pattern
+ * covers it before a denied pattern touches it. So a client that may subscribe may receive everything that comes.
+ */
+export interface Acl {
+  byDefault: 'allow' | 'deny'
+  rules: readonly AclRule[]
+}
+
+export interface AclRule {
+  effect: 'allow' | 'deny'
+  action: 'publish' | 'subscribe' | 'both'
+  /** Patterns with `*`, any of which must fit; null = everybody. Anonymous clients have the user name ''. */
+  users: readonly string[] | null
+  tenants: readonly string[] | null
+  clients: readonly string[] | null
+  topics: readonly TopicTemplate[]
+}
+
+/** Whom the rules are asked about. */
+export interface AclSubject {
+  tenant: string
+  user: string
+  clientId: string
+}
+
+interface Entry {
+  /** Position in the order of the rules. */
+  order: number
+  allow: boolean
+  filter: string
+}
+
+/** The rules of a file, by the users that they name, so that thousands of rules for one user each stay cheap. */
+export class AclIndex {
+  readonly #byDefault: boolean
+  readonly #ofUser = new Map<string, number[]>()
+  readonly #ofAny: number[] = []
+  readonly #rules: readonly AclRule[]
+
+  constructor(acl: Acl) {
+    this.#byDefault = acl.byDefault === 'allow'
+    this.#rules = acl.rules
+    for (const [order, rule] of acl.rules.entries()) {
+      if (rule.users === null || rule.users.some((user) => user.includes('*'))) {
+        this.#ofAny.push(order)
+        continue
+      }
+      for (const user of new Set(rule.users)) {
+        const orders = this.#ofUser.get(user)
+        if (orders) orders.push(order)
+        else this.#ofUser.set(user, [order])
+      }
+    }
+  }
+
+  /** What holds for one client. `shared` is true where every client of this user and tenant gets the same. */
+  compile(subject: AclSubject): { acl: ClientAcl; shared: boolean } {
+    const publish: Entry[] = []
+    const subscribe: Entry[] = []
+    let shared = true
+    for (const order of this.#candidates(subject.user)) {
+      const rule = this.#rules[order]!
+      if (!fits(rule.tenants, subject.tenant) || !fits(rule.users, subject.user)) continue
+      if (rule.clients !== null || rule.topics.some((topic) => topic.usesClientId)) shared = false
+      if (!fits(rule.clients, subject.clientId)) continue
+      for (const topic of rule.topics) {
+        const filter = topic.fill(subject, rule.effect)
+        if (filter === null) continue
+        const entry = { order, allow: rule.effect === 'allow', filter }
+        if (rule.action !== 'subscribe') publish.push(entry)
+        if (rule.action !== 'publish') subscribe.push(entry)
+      }
+    }
+    return { acl: new ClientAcl(publish, subscribe, this.#byDefault), shared }
+  }
+
+  #candidates(user: string): readonly number[] {
+    const own = this.#ofUser.get(user)
+    return own === undefined ? this.#ofAny : [...this.#ofAny, ...own].sort((a, b) => a - b)
+  }
+}
+
+/** The rules as they hold for one client, with its names filled in. */
+export class ClientAcl {
+  readonly #publish: Decisions
+  readonly #subscribe: Decisions
+
+  constructor(publish: readonly Entry[], subscribe: readonly Entry[], byDefault: boolean) {
+    this.#publish = new Decisions(publish, byDefault)
+    this.#subscribe = new Decisions(subscribe, byDefault)
+  }
+
+  publish(topic: string): boolean {
+    return this.#publish.decide(topic)
+  }
+
+  receive(topic: string): boolean {
+    return this.#subscribe.decide(topic)
+  }
+
+  /** A shared filter is judged by what it shares. */
+  subscribe(filter: string): boolean {
+    if (!isShared(filter)) return this.#subscribe.decideFilter(filter)
+    const shared = parseSharedFilter(filter)
+    return shared !== null && this.#subscribe.decideFilter(shared.filter)
+  }
+}
+
+/**
+ * On the path of every PUBLISH: one lookup, then the patterns before it. 0.6 us with 20 patterns
+ * (`bench/micro/permissions.ts` measures it).
+ */
+class Decisions {
+  /** The first entry for a filter without wildcards. */
+  readonly #literals = new Map<string, Entry>()
+  readonly #patterns: Entry[] = []
+  readonly #inOrder: readonly Entry[]
+  readonly #byDefault: boolean
+
+  constructor(entries: readonly Entry[], byDefault: boolean) {
+    this.#inOrder = entries
+    this.#byDefault = byDefault
+    for (const entry of entries) {
+      if (hasWildcard(entry.filter)) this.#patterns.push(entry)
+      else if (!this.#literals.has(entry.filter)) this.#literals.set(entry.filter, entry)
+    }
+  }
+
+  decide(topic: string): boolean {
+    const literal = this.#literals.get(topic)
+    const before = literal === undefined ? Number.MAX_SAFE_INTEGER : literal.order
+    for (let i = 0; i < this.#patterns.length; i++) {
+      const entry = this.#patterns[i]!
+      if (entry.order > before) break
+      if (topicMatches(entry.filter, seenBy(entry, topic))) return entry.allow
+    }
+    return literal === undefined ? this.#byDefault : literal.allow
+  }
+
+  decideFilter(filter: string): boolean {
+    if (!hasWildcard(filter)) return this.decide(filter)
+    for (const entry of this.#inOrder) {
+      if (entry.allow) {
+        if (filterCovers(entry.filter, filter)) return true
+      } else if (filtersOverlap(entry.filter, seenBy(entry, filter))) {
+        return false
+      }
+    }
+    return this.#byDefault
+  }
+}
+
+/**
+ * A leading wildcard does not reach topics that begin with `$` [MQTT-4.7.2-1]. That is right where it allows; but
+ * who denies `#` means everything, so that a denied pattern sees such a topic without its `$`.
+ */
+function seenBy(entry: Entry, topicOrFilter: string): string {
+  if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24) return topicOrFilter
+  const first = entry.filter.charCodeAt(0)
+  return first === 0x23 || first === 0x2b ? `_${topicOrFilter.slice(1)}` : topicOrFilter
+}
+
+function fits(patterns: readonly string[] | null, text: string): boolean {
+  return patterns === null || patterns.some((pattern) => globMatches(pattern, text))
+}

@@ -1,0 +1,86 @@
+import { resolve } from 'node:path'
+import type { Clock } from '../base/clock.ts'
+import { BrokerError } from '../base/errors.ts'
+import type { Logger } from '../base/logging.ts'
+import { FileAuth, type FileAuthOptions } from './file.ts'
+import type { CertificateMapping } from './identity.ts'
+import { NoAuth } from './none.ts'
+import type { AuthPlugin } from '../plugin/contract.ts'
+import type { HttpEnvironment } from '../base/io/http-client.ts'
+import { JwtAuth } from './jwt/index.ts'
+import type { JwtOptions } from './jwt/options.ts'
+import { DEADLINE_MS, type GuardOptions } from '../plugin/guard.ts'
+import { HttpAuth } from './http/auth.ts'
+import type { AuthHttpOptions } from './http/options.ts'
+
+/** Who decides about clients, and what it needs for that. */
+export interface AuthChoice {
+  /** `none`, `file`, `jwt`, `http`, or a module: see `plugin/loader.ts`. */
+  auth: string
+  /** Needed with `auth: file`. */
+  authFile?: { path: string | null; acl: string | null }
+  /** Needed with `auth: jwt`. */
+  authJwt?: JwtOptions
+  /** Needed with `auth: http`. */
+  authHttp?: AuthHttpOptions
+  /** Relative paths are taken from here. */
+  folder: string
+  /** What a listener takes from client certificates. */
+  certificates?: (listener: string) => CertificateMapping
+  /** See {@link FileAuthOptions.certificateUsers}. */
+  certificateUsers?: boolean
+  hashesMax?: number
+  /** For key sets and webhooks. */
+  http?: HttpEnvironment
+  clock: Clock
+  logger: Logger
+}
+
+export interface ChosenAuth {
+  plugin: AuthPlugin
+  /** True for what FlockMQ brings along. */
+  trusted: boolean
+}
+
+/** Of the host's deadline: what is asked elsewhere is given up first, so that it can be told why. */
+const CALL_SHARE = 0.9
+
+/** The auth plugin that the configuration names; `load` brings a module's. */
+export async function chooseAuth(
+  choice: AuthChoice,
+  guard: GuardOptions,
+  load: () => Promise<AuthPlugin>,
+): Promise<ChosenAuth> {
+  const { auth, authFile, authJwt, authHttp, folder, clock, logger, certificates, certificateUsers, hashesMax } = choice
+  switch (auth) {
+    case 'none':
+      return { plugin: new NoAuth(certificates), trusted: true }
+    case 'jwt':
+      if (authJwt === undefined) throw missing(auth, 'no options are given')
+      return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }
+    case 'http': {
+      if (!authHttp?.url) throw missing(auth, 'no URL is given')
+      const deadlineMs = (guard.deadlineMs ?? DEADLINE_MS) * CALL_SHARE
+      return { plugin: new HttpAuth(authHttp, { ...guard, deadlineMs }, choice.http), trusted: true }
+    }
+    case 'file': {
+      if (!authFile?.path) throw missing(auth, 'no file of users is given')
+      const plugin = new FileAuth({
+        path: resolve(folder, authFile.path),
+        aclPath: authFile.acl === null ? null : resolve(folder, authFile.acl),
+        clock,
+        logger,
+        ...(certificates && { certificates }),
+        ...(certificateUsers !== undefined && { certificateUsers }),
+        ...(hashesMax !== undefined && { hashesMax }),
+      })
+      return { plugin, trusted: true }
+    }
+    default:
+      return { plugin: await load(), trusted: false }
+  }
+}
+
+function missing(auth: string, problem: string): BrokerError {
+  return new BrokerError('CONFIG_INVALID', `Cannot use auth "${auth}": ${problem}`)
+}

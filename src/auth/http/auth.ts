@@ -1,0 +1,227 @@
+import { isUtf8 } from 'node:buffer'
+import { createHmac, randomBytes } from 'node:crypto'
+import type { Clock } from '../../base/clock.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+import type { QoS } from '../../base/message.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type {
+  AuthPlugin,
+  AuthRequest,
+  AuthResult,
+  Identity,
+  Permissions,
+  PublishDecision,
+  SubscribeDecision,
+} from '../../plugin/contract.ts'
+import { ExpiringMap } from '../expiring-map.ts'
+import { type HttpAnswer, HttpClient, type HttpEnvironment, isRedirect } from '../../base/io/http-client.ts'
+import { type GuardOptions, PluginGuard, RequestDeclined, UselessAnswer } from '../../plugin/guard.ts'
+import { readAnswer, readCheck } from './response.ts'
+import type { AuthHttpOptions } from './options.ts'
+
+const ANSWER_BYTES_MAX = 256 * 1024
+const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
+
+interface Remembered {
+  allowed: boolean
+  /** Until then nobody is asked again. */
+  freshUntilMs: number
+}
+
+/**
+ * `auth: http`: a webhook decides. It is asked once for a CONNECT and answers who the client is and what it may do, so
+ * that no message asks it; only where it gives no permissions each topic is asked for, and remembered.
+ *
+ * The guard counts and tells what fails and leaves a webhook alone that is down; what holds then, `whenDown` says.
+ */
+export class HttpAuth implements AuthPlugin, MetricSource {
+  readonly name = 'http'
+  /** Raised now and then, so that what connections remember of checks ends too. */
+  generation = 0
+  readonly #options: AuthHttpOptions
+  readonly #clock: Clock
+  readonly #guard: PluginGuard
+  /** Of its own: however many topics a client has checked, others can log in. */
+  readonly #checkGuard: PluginGuard
+  readonly #connects: HttpClient
+  readonly #checks: HttpClient | null
+  /** The last answers by an HMAC of what was asked, under a key that never leaves the process. */
+  readonly #answers: ExpiringMap<AuthResult>
+  readonly #checked: ExpiringMap<Remembered>
+  /** The status of each response whose `Retry-After` has not passed, by an HMAC of its caller. */
+  readonly #postponed: ExpiringMap<number>
+  readonly #key = randomBytes(32)
+  #cancel: () => void = () => {}
+
+  /** @param guard with the deadline for an answer */
+  constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
+    const { clock, deadlineMs } = guard
+    const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
+    const common = { clock, environment, headers, deadlineMs, connectionsMax, answerBytesMax: ANSWER_BYTES_MAX }
+    this.#options = options
+    this.#clock = clock
+    this.#guard = new PluginGuard('webhook', guard)
+    this.#checkGuard = new PluginGuard('webhook-checks', guard)
+    this.#connects = new HttpClient({ ...common, url: url! })
+    this.#checks = checkUrl === null ? null : new HttpClient({ ...common, url: checkUrl })
+    this.#answers = new ExpiringMap(rememberedMax)
+    this.#postponed = new ExpiringMap(rememberedMax)
+    this.#checked = new ExpiringMap(rememberedMax)
+  }
+
+  async start(): Promise<void> {
+    if (this.#checks !== null) this.#age()
+  }
+
+  async stop(): Promise<void> {
+    this.#cancel()
+    this.#connects.close()
+    this.#checks?.close()
+  }
+
+  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+    const { whenDown, rememberSeconds } = this.#options
+    const key = whenDown === 'remember' ? this.#keyOf(request) : ''
+    const asker = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
+    const caller = ['connect', request.username || request.clientId, request.address]
+    return this.#guard.ask<AuthResult>(
+      'connect',
+      asker,
+      async () => {
+        const answer = await this.#call(this.#connects, JSON.stringify(questionOf(request)), caller)
+        const checks = this.#checks === null ? null : (who: Who) => this.#permissionsOf(who, request.clientId)
+        const now = this.#clock.now()
+        const result = readAnswer(answer, request, now, checks)
+        if (key !== '') this.#answers.set(key, result, this.#clock.monotonic() + keptMs(result, rememberSeconds, now))
+        return result
+      },
+      () => true,
+      (_failure, error) => {
+        const remembers = key !== '' && !(error instanceof UselessAnswer)
+        return (remembers ? this.#answers.get(key, this.#clock.monotonic()) : undefined) ?? UNAVAILABLE
+      },
+    )
+  }
+
+  collect(sink: MetricSink): void {
+    this.#guard.collect(sink)
+    if (this.#checks !== null) this.#checkGuard.collect(sink)
+    const help = 'Answers of the webhook that are remembered.'
+    sink.gauge('flockmq_auth_remembered', help, this.#answers.size + this.#checked.size)
+  }
+
+  /**
+   * Calls the webhook, unless it has told this caller to retry later. `Retry-After` binds only the caller who got it,
+   * so that one rate-limited user does not lock out the others.
+   */
+  async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpAnswer> {
+    const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
+    const postponed = this.#postponed.size === 0 ? undefined : this.#postponed.get(keyOf(), this.#clock.monotonic())
+    if (postponed !== undefined)
+      throw new RequestDeclined(`the webhook answered with status ${postponed}, and its Retry-After has not passed`)
+    const answer = await client.call(body)
+    if (answer.retryAfterMs > 0 && !isRedirect(answer.status))
+      this.#postponed.set(keyOf(), answer.status, this.#clock.monotonic() + answer.retryAfterMs)
+    return answer
+  }
+
+  #permissionsOf(who: Who, clientId: string): Permissions {
+    const ask = (action: string, topic: string, qos: QoS, retain: boolean) =>
+      this.#check({
+        action,
+        tenant: who.tenant,
+        user: who.user,
+        clientId,
+        attributes: who.attributes,
+        topic,
+        qos,
+        retain,
+      })
+    return {
+      all: false,
+      publish: (topic, qos, retain) => ask('publish', topic, qos, retain),
+      subscribe: (filter, qos) => {
+        const decision = ask('subscribe', filter, qos, false)
+        return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
+      },
+      // Whoever was allowed to subscribe may receive what comes.
+      receive: () => true,
+    }
+  }
+
+  /** Null if the webhook gave no usable response and no earlier decision applies. */
+  #check(question: Question): PublishDecision | Promise<PublishDecision> {
+    const { whenDown, allowedSeconds, deniedSeconds, rememberSeconds } = this.#options
+    const text = JSON.stringify(question)
+    const now = this.#clock.monotonic()
+    const known = this.#checked.get(text, now)
+    if (known !== undefined && now < known.freshUntilMs) return known.allowed
+    return this.#checkGuard.ask<PublishDecision>(
+      'check',
+      question,
+      async () => {
+        const allowed = readCheck(
+          await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
+        )
+        // Connections remember a grant for the other half of the time: see #age.
+        const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
+        const freshUntilMs = this.#clock.monotonic() + freshMs
+        const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs
+        this.#checked.set(text, { allowed, freshUntilMs }, this.#clock.monotonic() + keptMs)
+        return allowed
+      },
+      () => true,
+      (_failure, error) => {
+        const remembers = whenDown === 'remember' && !(error instanceof UselessAnswer)
+        return remembers ? (known?.allowed ?? null) : null
+      },
+    )
+  }
+
+  #age(): void {
+    this.#cancel = this.#clock.after(this.#options.allowedSeconds * 500, () => {
+      this.generation++
+      this.#age()
+    })
+  }
+
+  /** All that can prove who a client is; its address may change. */
+  #keyOf({ clientId, username, password, certificate, listener, userProperties }: AuthRequest): string {
+    return createHmac('sha256', this.#key)
+      .update(JSON.stringify([clientId, username, certificate?.fingerprint ?? null, listener, userProperties]))
+      .update(password ?? '')
+      .digest('base64')
+  }
+}
+
+function toSubscribeDecision(decision: PublishDecision): SubscribeDecision {
+  return decision ?? 0x88
+}
+
+/** No longer than the identity itself holds. */
+function keptMs(result: AuthResult, rememberSeconds: number, nowMs: number): number {
+  const endsMs = result.result === 'accepted' ? (result.identity.expiresAtMs ?? null) : null
+  return Math.min(rememberSeconds * 1000, endsMs === null ? Number.POSITIVE_INFINITY : endsMs - nowMs)
+}
+
+type Who = Omit<Identity, 'permissions'>
+
+/** What a check asks; a subscription's topic is its filter. */
+interface Question {
+  action: string
+  tenant: Identity['tenant']
+  user: string
+  clientId: string
+  attributes: Readonly<Record<string, string>>
+  topic: string
+  qos: QoS
+  retain: boolean
+}
+
+/** The CONNECT as JSON. A password that is no text comes as `passwordBase64`. */
+function questionOf({ password, ...request }: AuthRequest): object {
+  if (password === null || isUtf8(password)) {
+    return { ...request, password: password === null ? null : Buffer.from(password).toString() }
+  }
+  return { ...request, password: null, passwordBase64: Buffer.from(password).toString('base64') }
+}

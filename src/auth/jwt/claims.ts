@@ -1,0 +1,49 @@
+import type { JWTPayload } from 'jose'
+import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
+import { readGrant } from '../permissions-parser.ts'
+import { isTenantName } from '../identity.ts'
+import { ALL_PERMISSIONS } from '../none.ts'
+import type { AuthResult } from '../../plugin/contract.ts'
+import type { JwtOptions } from './options.ts'
+
+/** Who a token says that a client is, once its signature and times are found right. */
+export function readIdentity(payload: JWTPayload, clientId: string, options: JwtOptions): AuthResult {
+  const text = (claim: string): string | null => {
+    const value = claimOf(payload, claim)
+    return typeof value === 'string' || typeof value === 'number' ? String(value) : null
+  }
+  const tenant = options.tenantClaim === null ? DEFAULT_TENANT : text(options.tenantClaim)
+  if (tenant === null || !isTenantName(tenant)) return refused(`the token names no tenant in "${options.tenantClaim}"`)
+  const user = text(options.userClaim)
+  if (user === null) return refused(`the token names no user in "${options.userClaim}"`)
+  if (options.clientIdClaim !== null && text(options.clientIdClaim) !== clientId) {
+    return refused('the token is for another client id')
+  }
+  const permissions =
+    options.permissionsClaim === null
+      ? ALL_PERMISSIONS
+      : readGrant(claimOf(payload, options.permissionsClaim) ?? {}, { tenant, user, clientId })
+  if (typeof permissions === 'string') return refused(`the permissions of the token ${permissions}`)
+  const attributes: Record<string, string> = {}
+  for (const claim of options.attributeClaims) {
+    const value = claimOf(payload, claim)
+    if (value !== undefined) attributes[claim] = typeof value === 'string' ? value : JSON.stringify(value)
+  }
+  const expiresAtMs = payload.exp === undefined ? null : (payload.exp + options.clockToleranceSeconds) * 1000
+  return { result: 'accepted', identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs } }
+}
+
+/** The claim of that name, which may hold dots as in a URL; else `a.b` is b inside of a. */
+function claimOf(payload: JWTPayload, name: string): unknown {
+  if (Object.hasOwn(payload, name)) return payload[name]
+  let value: unknown = payload
+  for (const part of name.split('.')) {
+    if (typeof value !== 'object' || value === null || !Object.hasOwn(value, part)) return undefined
+    value = (value as Record<string, unknown>)[part]
+  }
+  return value
+}
+
+function refused(reason: string): AuthResult {
+  return { result: 'refused', reasonCode: 0x87, reason }
+}

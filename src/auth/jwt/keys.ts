@@ -1,0 +1,136 @@
+import { createPublicKey, type JsonWebKey } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import { warnAboutFileMounts } from '../file-mount.ts'
+import { FileWatch, fingerprint } from '../file-watch.ts'
+import { decodeText } from '../../base/io/text-file.ts'
+import type { Signers } from './key-revocation.ts'
+
+export type Key = CryptoKey | Uint8Array
+
+/** Where the keys of signatures come from. */
+export interface KeySource {
+  start(): Promise<void>
+  stop(): void
+  /** The keys that may have made a signature, mostly one. Throws UNAVAILABLE where that cannot be told now. */
+  keysFor(header: JWTHeaderParameters): Promise<readonly Key[]>
+}
+
+const POLL_MS = 5_000
+
+/** One secret, which whoever signs shares. */
+export function secretKey(secret: string): KeySource {
+  const keys = [Buffer.from(secret)]
+  return { start: async () => {}, stop: () => {}, keysFor: async () => keys }
+}
+
+/** A set of public keys in a form that answers by a token's header. */
+export class KeySet {
+  readonly keys: readonly JsonWebKey[]
+  readonly #find: ReturnType<typeof createLocalJWKSet>
+  readonly #named: boolean
+
+  /** @param named false where the keys have no ids: then a token's id says nothing about them */
+  constructor(keys: JSONWebKeySet, named: boolean) {
+    this.#find = createLocalJWKSet(keys)
+    this.keys = keys.keys as JsonWebKey[]
+    this.#named = named
+  }
+
+  /** Empty where no key fits. */
+  async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
+    const { kid: _, ...unnamed } = header
+    try {
+      return [await this.#find(this.#named ? header : unnamed)]
+    } catch (error) {
+      if (error instanceof errors.JWKSNoMatchingKey) return []
+      if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error
+      const keys: Key[] = []
+      for await (const key of error) keys.push(key)
+      return keys
+    }
+  }
+}
+
+/** Reads a key set (JSON), or public keys and certificates (PEM), of which there may be several. */
+export function parseKeys(text: string): KeySet {
+  if (text.trimStart().startsWith('{')) return new KeySet(parseJson(text) as JSONWebKeySet, true)
+  const blocks = text.match(/-----BEGIN ([A-Z ]+)-----[^-]+-----END \1-----/g) ?? []
+  if (blocks.length === 0) throw new Error('it holds neither PEM nor a key set')
+  const keys = blocks.map((block) => {
+    // A private key would be taken too, and has no business here.
+    if (block.includes('PRIVATE')) throw new Error('it holds a private key; give the broker the public one')
+    return createPublicKey(block).export({ format: 'jwk' }) as JsonWebKey
+  })
+  return new KeySet({ keys } as JSONWebKeySet, false)
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    // The parser's message quotes the text, which may be a private key given by mistake.
+    throw new Error('it is not valid JSON')
+  }
+}
+
+/** Keys of a file that may be replaced while the broker runs; one that cannot be read changes nothing. */
+export class FileKeys implements KeySource {
+  readonly #path: string
+  readonly #clock: Clock
+  readonly #logger: Logger
+  readonly #signers: Signers
+  #keys: KeySet | null = null
+  #watch: FileWatch | null = null
+  #lastRead = ''
+
+  constructor(path: string, { clock, logger, signers }: { clock: Clock; logger: Logger; signers: Signers }) {
+    this.#path = path
+    this.#signers = signers
+    this.#clock = clock
+    this.#logger = logger
+  }
+
+  /** Throws CONFIG_INVALID where the file is missing or wrong. */
+  async start(): Promise<void> {
+    await this.#read()
+    await warnAboutFileMounts([this.#path], this.#logger)
+    this.#watch = new FileWatch([this.#path], this.#clock, POLL_MS, () => void this.#readAgain())
+  }
+
+  stop(): void {
+    this.#watch?.close()
+  }
+
+  keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
+    return this.#keys!.keysFor(header)
+  }
+
+  async #read(): Promise<void> {
+    this.#lastRead = await fingerprint(this.#path)
+    try {
+      this.#keys = parseKeys(decodeText(await readFile(this.#path)))
+    } catch (cause) {
+      const why = cause instanceof Error ? cause.message : String(cause)
+      throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })
+    }
+  }
+
+  async #readAgain(): Promise<void> {
+    if ((await fingerprint(this.#path)) !== this.#lastRead) await this.#readChanged()
+    this.#signers.look(this.#keys!.keys)
+  }
+
+  async #readChanged(): Promise<void> {
+    try {
+      await this.#read()
+      this.#logger.info({ path: this.#path }, 'Keys of tokens were read again')
+    } catch (error) {
+      const problem = error instanceof Error ? error.message : String(error)
+      this.#logger.error({ problem }, 'Changed keys of tokens cannot be used; the old ones stay')
+    }
+  }
+}

@@ -1,0 +1,283 @@
+import {
+  type ClientRequest,
+  Agent as HttpAgent,
+  request as httpRequest,
+  type IncomingHttpHeaders,
+  type IncomingMessage,
+} from 'node:http'
+import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
+import { isIP } from 'node:net'
+import { unescape as percentDecode } from 'node:querystring'
+import { checkServerIdentity } from 'node:tls'
+import type { Clock } from '../clock.ts'
+import { BrokerError } from '../errors.ts'
+import { UselessAnswer } from '../../plugin/guard.ts'
+import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
+
+/** What all HTTP clients of a node have in common. */
+export interface HttpEnvironment {
+  userAgent: string
+  /** The environment variables that choose a proxy. */
+  variables: Variables
+}
+
+export interface HttpClientOptions {
+  clock: Clock
+  /** A user name and password in it are sent as Basic authentication, unless `headers` has `Authorization`. */
+  url: string
+  /** Default: no proxy, and a User-Agent without a version. */
+  environment?: HttpEnvironment | undefined
+  /** As they are written in a request: `Authorization: Bearer ...`. */
+  headers?: readonly string[]
+  /** From the call to the last byte of the answer. */
+  deadlineMs: number
+  /** Calls at a time; each has a connection, which is kept for the next one. */
+  connectionsMax: number
+  answerBytesMax: number
+  /** Only the status matters: of a longer answer the rest is left out, in place of a failure. */
+  cutsAnswers?: true
+}
+
+export interface HttpAnswer {
+  status: number
+  /**
+   * `ok` is 2xx. `rejected` is a 4xx that the same request would get again. `retry` is any other status: 408, 429, 5xx, and
+   * redirects, which are never followed.
+   */
+  outcome: 'ok' | 'rejected' | 'retry'
+  /** Empty for a redirect, whose body often repeats the URL. */
+  body: string
+  /** The delay that `Retry-After` asks for, at most 5 minutes; 0 without the header. */
+  retryAfterMs: number
+}
+
+const RETRY_AFTER_MS_MAX = 300_000
+const FREE_SOCKETS_MAX = 8
+const DEFAULT_ENVIRONMENT: HttpEnvironment = { userAgent: 'flockmq', variables: {} }
+
+/** How to reach the URL. Node passes `options.agent` the connection, which goes to the server or to a proxy. */
+interface Route {
+  send: (options: RequestOptions) => ClientRequest
+  options: RequestOptions & { agent: HttpAgent; headers: Record<string, string> }
+}
+
+/**
+ * The client for all outgoing HTTP: key sets, webhooks and InfluxDB. It calls one URL over persistent connections, with limits on
+ * time and size. Errors name the host only, because the rest of the URL, the headers and the body may hold secrets.
+ */
+export class HttpClient {
+  readonly #options: HttpClientOptions
+  readonly #route: Route
+  /** The host, and the proxy if there is one, for error messages. */
+  readonly #name: string
+  /** One function per call in flight, which fails it. */
+  readonly #inFlight = new Set<(error: Error) => void>()
+
+  /** Throws CONFIG_INVALID for an invalid URL, header or proxy variable. */
+  constructor(options: HttpClientOptions) {
+    // The error of `new URL` would carry the whole URL into the log.
+    if (!URL.canParse(options.url)) {
+      const advice = 'check its host and port, and percent-encode special characters in a user name or password'
+      throw new BrokerError('CONFIG_INVALID', `The URL of a webhook, key set or InfluxDB is invalid: ${advice}`)
+    }
+    const url = new URL(options.url)
+    const { userAgent, variables } = options.environment ?? DEFAULT_ENVIRONMENT
+    const proxy = proxyFor(url, variables)
+    this.#options = options
+    this.#name = proxy === null ? url.host : `${url.host} through the proxy ${proxy.host}`
+    this.#route = routeTo(url, proxy, userAgent, options)
+  }
+
+  /**
+   * Sends a GET, or a POST if there is a body, and resolves with the server's response whatever its status. Rejects with
+   * UNAVAILABLE or TIMEOUT if there is none, and with {@link UselessAnswer} if a successful one is too long.
+   */
+  call(body: string | Buffer | null): Promise<HttpAnswer> {
+    const { clock, deadlineMs } = this.#options
+    return new Promise((resolve, reject) => {
+      let request: ClientRequest | undefined
+      const settle = () => {
+        cancel()
+        return this.#inFlight.delete(fail)
+      }
+      const fail = (error: Error): void => {
+        if (!settle()) return
+        reject(isOurs(error) ? error : this.#error('UNAVAILABLE', codeOf(error)))
+        request?.destroy()
+      }
+      const send = (): void => {
+        const sent = this.#open(body)
+        request = sent
+        sent.on('error', (error) => {
+          // The server may close an idle connection just as it is reused. That says nothing about this call.
+          const isStale = sent.reusedSocket && codeOf(error) === 'ECONNRESET' && !hasResponse
+          if (isStale && this.#inFlight.has(fail)) send()
+          else fail(error)
+        })
+        // The agent would present the proxy's refusal as a response of the server.
+        sent.on('proxyConnect', ({ statusCode }: { statusCode: number }) => {
+          if (statusCode !== 200) fail(this.#error('UNAVAILABLE', `the proxy refused with status ${statusCode}`))
+        })
+        sent.on('response', (response) => {
+          hasResponse = true
+          this.#read(response).then((answer) => settle() && resolve(answer), fail)
+        })
+        sent.end(body ?? undefined)
+      }
+      let hasResponse = false
+      send()
+      const cancel = clock.after(deadlineMs, () =>
+        fail(this.#error('TIMEOUT', `there was no answer within ${deadlineMs} ms`)),
+      )
+      this.#inFlight.add(fail)
+    })
+  }
+
+  /** Fails the calls in flight and closes the connections. */
+  close(): void {
+    for (const fail of this.#inFlight) fail(this.#error('UNAVAILABLE', 'the node is stopping'))
+    this.#route.options.agent.destroy()
+  }
+
+  #open(body: string | Buffer | null): ClientRequest {
+    const { send, options } = this.#route
+    if (body === null) return send({ ...options, method: 'GET' })
+    const headers = {
+      'content-type': 'application/json',
+      ...options.headers,
+      'content-length': Buffer.byteLength(body),
+    }
+    return send({ ...options, method: 'POST', headers })
+  }
+
+  async #read(response: IncomingMessage): Promise<HttpAnswer> {
+    const { clock, answerBytesMax, cutsAnswers } = this.#options
+    const status = response.statusCode!
+    if (status === 407) throw this.#error('UNAVAILABLE', 'the proxy refused with status 407')
+    const outcome = outcomeOf(status)
+    const chunks: Buffer[] = []
+    let bytes = 0
+    for await (const chunk of response as AsyncIterable<Buffer>) {
+      chunks.push(chunk)
+      bytes += chunk.length
+      if (bytes <= answerBytesMax) continue
+      if (cutsAnswers || outcome !== 'ok') break
+      throw new UselessAnswer(`Cannot ask ${this.#name}: its answer is longer than ${answerBytesMax} bytes`)
+    }
+    const body = isRedirect(status) ? '' : Buffer.concat(chunks, Math.min(bytes, answerBytesMax)).toString()
+    return {
+      status,
+      outcome,
+      body,
+      retryAfterMs: outcome === 'retry' ? retryAfterMs(response.headers, clock.now()) : 0,
+    }
+  }
+
+  #error(code: 'UNAVAILABLE' | 'TIMEOUT', problem: string): BrokerError {
+    return new BrokerError(code, `Cannot ask ${this.#name}: ${problem}`)
+  }
+}
+
+export function isRedirect(status: number): boolean {
+  return status >= 300 && status < 400
+}
+
+/** Describes a status for the log, such as `status 503`. */
+export function describeStatus(status: number): string {
+  return isRedirect(status)
+    ? `status ${status} (redirects are not followed: configure the final URL)`
+    : `status ${status}`
+}
+
+function outcomeOf(status: number): HttpAnswer['outcome'] {
+  if (status >= 200 && status < 300) return 'ok'
+  return status >= 400 && status < 500 && status !== 408 && status !== 429 ? 'rejected' : 'retry'
+}
+
+/** RFC 9110, section 10.2.3. A date is compared with the server's own `Date`, so that the clocks need not agree. */
+function retryAfterMs({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders, nowMs: number): number {
+  const delayMs = /^\d+(\.\d+)?$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - (Date.parse(date) || nowMs)
+  return delayMs > 0 ? Math.min(Math.ceil(delayMs), RETRY_AFTER_MS_MAX) : 0
+}
+
+function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpClientOptions): Route {
+  const { clock, deadlineMs, connectionsMax } = client
+  const pool = { maxSockets: connectionsMax, maxFreeSockets: FREE_SOCKETS_MAX }
+  const path = url.pathname + url.search
+  const headers = {
+    accept: 'application/json',
+    'user-agent': userAgent,
+    ...basicCredentials('authorization', url),
+    ...readHeaders(client.headers ?? []),
+  }
+  const connectTo = (server: URL): Pick<Route, 'send'> & { options: RequestOptions & { agent: HttpAgent } } => {
+    const [send, Agent] = server.protocol === 'https:' ? [httpsRequest, HttpsAgent] : [httpRequest, HttpAgent]
+    return {
+      send,
+      options: { host: hostOf(server), port: portOf(server), agent: new Agent({ ...pool, keepAlive: true }) },
+    }
+  }
+  if (proxy === null) {
+    const { send, options } = connectTo(url)
+    return { send, options: { ...options, path, headers } }
+  }
+  const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
+  if (url.protocol === 'http:') {
+    // Plain HTTP is forwarded, not tunneled: proxies commonly allow CONNECT only to port 443.
+    const { send, options } = connectTo(proxy)
+    const servername = isIP(hostOf(proxy)) === 0 ? hostOf(proxy) : ''
+    return {
+      send,
+      options: {
+        ...options,
+        servername,
+        path: url.origin + path,
+        headers: { host: url.host, ...proxyHeaders, ...headers },
+      },
+    }
+  }
+  const host = hostOf(url)
+  return {
+    send: httpsRequest,
+    options: {
+      // Without it the agent guesses the protocol from the call stack, and never finds its pooled connections again.
+      protocol: 'https:',
+      host,
+      port: portOf(url),
+      path,
+      headers,
+      agent: new TunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
+      // For an IP address the agent passes no name to TLS, which would check the certificate against the proxy's.
+      checkServerIdentity: (_name, certificate) => checkServerIdentity(host, certificate),
+    },
+  }
+}
+
+/** Returns the header for the user name and password of a URL, if it has any. */
+function basicCredentials(header: string, { username, password }: URL): Record<string, string> {
+  if (username === '' && password === '') return {}
+  return {
+    [header]: `Basic ${Buffer.from(`${percentDecode(username)}:${percentDecode(password)}`).toString('base64')}`,
+  }
+}
+
+/** Throws CONFIG_INVALID, without the value: it may be a secret. */
+function readHeaders(lines: readonly string[]): Record<string, string> {
+  const headers: Record<string, string> = {}
+  for (const [index, line] of lines.entries()) {
+    const match = /^([\w!#$%&'*+.^`|~-]+):\s*([\x20-\x7e]*)$/.exec(line)
+    if (match === null)
+      throw new BrokerError('CONFIG_INVALID', `Cannot read header ${index + 1}: expected "Name: value"`)
+    headers[match[1]!.toLowerCase()] = match[2]!
+  }
+  return headers
+}
+
+function isOurs(error: Error): boolean {
+  return error instanceof BrokerError || error instanceof UselessAnswer
+}
+
+/** What the system says, such as ECONNREFUSED. */
+function codeOf(error: Error): string {
+  return (error as NodeJS.ErrnoException).code ?? error.message
+}

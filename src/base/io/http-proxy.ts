@@ -1,0 +1,102 @@
+import type { ClientRequest } from 'node:http'
+import { BlockList, isIP, type Socket } from 'node:net'
+import { HttpsProxyAgent } from 'https-proxy-agent'
+import type { Clock } from '../clock.ts'
+import { BrokerError } from '../errors.ts'
+import { isLoopback } from '../../auth/none.ts'
+
+export type Variables = Readonly<Record<string, string | undefined>>
+
+/**
+ * Returns the proxy for a URL according to `http_proxy`, `https_proxy` and `no_proxy` (lower case first, then upper case), or
+ * null for a direct connection. Loopback is always direct, because the proxy would reach its own machine.
+ *
+ * Throws CONFIG_INVALID if the variable that applies is unusable. Its value is not shown: it may hold a password.
+ */
+export function proxyFor(target: URL, variables: Variables): URL | null {
+  const nameOf = (lower: string) => (variables[lower] ? lower : lower.toUpperCase())
+  const name = nameOf(target.protocol === 'https:' ? 'https_proxy' : 'http_proxy')
+  const value = variables[name]?.trim()
+  if (!value || isLoopback(target.hostname)) return null
+  const exclusions = variables[nameOf('no_proxy')]?.toLowerCase().split(/[\s,]+/) ?? []
+  if (exclusions.some((entry) => excludes(entry, target))) return null
+  const text = value.includes('://') ? value : `http://${value}`
+  if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text)
+  const advice = `correct it, or add ${target.hostname} to NO_PROXY`
+  throw new BrokerError('CONFIG_INVALID', `The environment variable ${name} is not an http or https URL: ${advice}`)
+}
+
+/** The host without the brackets of an IPv6 address. */
+export function hostOf(url: URL): string {
+  return url.hostname.replace(/^\[|\]$/g, '')
+}
+
+export function portOf(url: URL): number {
+  return Number(url.port || (url.protocol === 'https:' ? 443 : 80))
+}
+
+/** An entry of `no_proxy` is `*`, a CIDR range, or an address or domain (with its subdomains) and an optional port. */
+function excludes(entry: string, target: URL): boolean {
+  if (entry === '*') return true
+  const [, name = entry, port] = /^\[(.+)\](?::(\d+))?$/.exec(entry) ?? /^([^:]+):(\d+)$/.exec(entry) ?? []
+  if (name === '' || (port !== undefined && Number(port) !== portOf(target))) return false
+  const host = hostOf(target)
+  if (isIP(host) !== 0) return isInRange(host, name)
+  return `.${host}`.endsWith(`.${name.replace(/^\*?\./, '')}`)
+}
+
+function isInRange(host: string, range: string): boolean {
+  const [family, bits] = isIP(host) === 4 ? (['ipv4', 32] as const) : (['ipv6', 128] as const)
+  const [, address = '', prefix = bits] = /^([\da-f:.]+)(?:\/(\d+))?$/.exec(range) ?? []
+  if (isIP(address) !== isIP(host) || Number(prefix) > bits) return false
+  const list = new BlockList()
+  list.addSubnet(address, Number(prefix), family)
+  return list.check(host, family)
+}
+
+interface TunnelOptions {
+  clock: Clock
+  /** Time for the proxy to answer CONNECT. */
+  deadlineMs: number
+  headers: Record<string, string>
+  maxSockets: number
+  maxFreeSockets: number
+}
+
+/**
+ * Reaches HTTPS servers through CONNECT tunnels. The library does not abort a pending CONNECT when its request is destroyed, so
+ * without a deadline of its own a silent proxy would occupy the connection pool permanently.
+ */
+export class TunnelAgent extends HttpsProxyAgent<string> {
+  readonly #clock: Clock
+  readonly #deadlineMs: number
+  readonly #connecting = new Set<AbortController>()
+
+  constructor(proxy: URL, { clock, deadlineMs, ...options }: TunnelOptions) {
+    super(proxy.origin, { ...options, keepAlive: true })
+    this.#clock = clock
+    this.#deadlineMs = deadlineMs
+  }
+
+  override async connect(
+    request: ClientRequest,
+    options: Parameters<HttpsProxyAgent<string>['connect']>[1],
+  ): Promise<Socket> {
+    const connecting = new AbortController()
+    const cancel = this.#clock.after(this.#deadlineMs, () => connecting.abort())
+    this.#connecting.add(connecting)
+    // `super.connect` opens the socket synchronously, so the signal applies to this connection only.
+    Object.assign(this.connectOpts, { signal: connecting.signal })
+    try {
+      return await super.connect(request, options)
+    } finally {
+      cancel()
+      this.#connecting.delete(connecting)
+    }
+  }
+
+  override destroy(): void {
+    for (const connecting of this.#connecting) connecting.abort()
+    super.destroy()
+  }
+}

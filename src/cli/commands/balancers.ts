@@ -1,0 +1,56 @@
+import type { BalancerList, RuleInfo } from '../../admin/ranges/balancer-admin.ts'
+import { askNode } from '../api-client.ts'
+import { type ShowFlags, show } from '../output.ts'
+import { formatTable } from '../table.ts'
+
+/** Prints what each balancer is, and what they all would do now. */
+export async function balancers(flags: ShowFlags): Promise<number> {
+  return show(flags, await askList(flags), formatBalancers)
+}
+
+/** Prints all rules in force. */
+export async function rules(flags: ShowFlags): Promise<number> {
+  const { rules: found } = await askList(flags)
+  return show(flags, found, formatRules)
+}
+
+export async function setRule(name: string, value: string, flags: ShowFlags): Promise<number> {
+  const rule = await askNode<RuleInfo>(flags, {
+    ...{ to: 'set a rule', method: 'PUT', path: `/balancers/rules/${encodeURIComponent(name)}` },
+    body: { value },
+  })
+  return show(flags, rule, sentence)
+}
+
+export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
+  const rule = await askNode<RuleInfo>(flags, {
+    ...{ to: 'unset a rule', method: 'DELETE', path: `/balancers/rules/${encodeURIComponent(name)}` },
+  })
+  return show(flags, rule, sentence)
+}
+
+function askList(flags: ShowFlags): Promise<BalancerList> {
+  return askNode<BalancerList>(flags, { to: 'list the balancers', path: '/balancers' })
+}
+
+export function formatBalancers({ balancers: all, plan }: BalancerList): string {
+  const rows = all.map(({ name, enabled, source }) => {
+    const items = plan.filter(({ balancer }) => balancer === name).length
+    return [name, enabled ? 'on' : 'off', source, items === 0 ? '-' : String(items)]
+  })
+  const table = formatTable([['BALANCER', 'STATE', 'SOURCE', 'WOULD DO'], ...rows])
+  if (plan.length === 0) return `${table}\nThey would do nothing now.\n`
+  const lines = plan.map(({ balancer, range, node, action, reason }) => [range, balancer, action, node, reason])
+  return `${table}\nThey would do now:\n${formatTable([['RANGE', 'BALANCER', 'ACTION', 'BY', 'REASON'], ...lines])}`
+}
+
+export function formatRules(found: readonly RuleInfo[]): string {
+  const rows = found.map(({ name, value, source, otherwise }) => {
+    return [name, value === '' ? '-' : value, source, source === 'set' ? otherwise : '-']
+  })
+  return formatTable([['RULE', 'VALUE', 'SOURCE', 'IF UNSET'], ...rows])
+}
+
+function sentence({ name, value, source }: RuleInfo): string {
+  return `${name} is ${value === '' ? 'empty' : value} (${source})\n`
+}

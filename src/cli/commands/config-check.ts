@@ -1,0 +1,25 @@
+import { EXIT } from '../exit.ts'
+import { printFailure } from '../report-error.ts'
+import { type ConfigFlags, inspectFlags } from '../load-config.ts'
+
+/** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
+export async function configCheck(flags: ConfigFlags & { files: boolean }): Promise<number> {
+  const { config, problems, warnings, knowsDataDirectory } = inspectFlags(flags)
+  if (flags.files) {
+    const { checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
+    if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
+    problems.push(...(await checkFiles(config)))
+  }
+  printWarnings(warnings)
+  if (problems.length > 0) {
+    printFailure(problems.join('\n'))
+    return EXIT.usage
+  }
+  process.stdout.write('The configuration is valid.\n')
+  return EXIT.ok
+}
+
+/** Prints to standard error, so that the output of the command stays parseable. */
+export function printWarnings(warnings: readonly string[]): void {
+  for (const warning of warnings) printFailure(`warning: ${warning}`)
+}

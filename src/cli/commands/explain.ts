@@ -1,0 +1,55 @@
+import type { Explanation, Receiver } from '../../admin/sessions/explain.ts'
+import { askNode } from '../api-client.ts'
+import { EXIT } from '../exit.ts'
+import { formatSilent } from '../session-tables.ts'
+import { type WatchFlags, watch } from '../output.ts'
+import { formatBytes, formatLine, formatTable } from '../table.ts'
+import { type TenantFlags, tenantPath } from '../tenant-option.ts'
+
+/** Prints who gets a topic. */
+export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  const path = `${tenantPath(flags.tenant)}/explain?${new URLSearchParams({ topic })}`
+  const look = () => askNode<Explanation>(flags, { to: 'explain a topic', path })
+  const { complete } = await watch(flags, { look, format: formatExplanation })
+  return complete ? EXIT.ok : EXIT.notReady
+}
+
+export function formatExplanation({ topic, node, complete, receivers, more, silent }: Explanation): string {
+  const header = ['FILTER', 'GOES TO', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
+  const table = formatTable([header, ...receivers.map(rowOf)], new Set(['QUEUED', 'BYTES']))
+  const lines = [
+    receivers.length === 0 ? formatLine(`Nobody gets ${topic}.`) : table,
+    more === 0 ? '' : `${more} more are not shown.\n`,
+    complete ? '' : `Node ${node} has no match lease now: some may be missing, and QoS 1 and 2 wait there.\n`,
+  ]
+  return `${lines.join('')}${formatSilent(silent)}`
+}
+
+function rowOf(receiver: Receiver): string[] {
+  const { filter } = receiver
+  switch (receiver.kind) {
+    case 'plugin':
+      return [filter, `plugin ${receiver.broker}: ${receiver.receiver}`, '-', '-', '-', '-', '-']
+    case 'clients':
+      return [filter, clientsOf(receiver), receiver.node, '-', '-', '-', '-']
+    case 'session':
+      return [filter, receiver.client, receiver.node ?? 'offline', ...queueOf(receiver)]
+    case 'group': {
+      const members = receiver.members.map(({ node, members }) => (node === null ? 'stored' : `${node} (${members})`))
+      return [filter, `one of group ${receiver.group}`, members.join(', '), ...queueOf(receiver)]
+    }
+  }
+}
+
+function clientsOf({ total, clients }: Extract<Receiver, { kind: 'clients' }>): string {
+  if (total === null) return 'clients'
+  const named = clients.map((client) => (client === '' ? '(reader over HTTP)' : client)).join(', ')
+  return total > clients.length ? `${named} and ${total - clients.length} more` : named
+}
+
+function queueOf({ queuedMessages, queuedBytes, range, leader }: Extract<Receiver, { range: unknown }>): string[] {
+  return [
+    ...[queuedMessages === null ? '-' : String(queuedMessages), queuedBytes === null ? '-' : formatBytes(queuedBytes)],
+    ...[range ?? '-', leader ?? '-'],
+  ]
+}

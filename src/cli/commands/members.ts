@@ -1,0 +1,68 @@
+import { shownState } from '../../cluster/underlay/core/member.ts'
+import { ID_LETTERS, membersNamed } from '../../cluster/resolve-member.ts'
+import type { Member, MemberList } from '../../cluster/member-list.ts'
+import { askNode } from '../api-client.ts'
+import { formatDetails, type NodeStatus } from './stop-status.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
+import { formatAge, formatLine, formatTable } from '../table.ts'
+
+/** Prints the nodes of the cluster, as the node on the data folder sees them. */
+export async function members(flags: WatchFlags): Promise<number> {
+  const { cluster } = await watch<MemberList>(flags, {
+    look: () => askNode(flags, { to: 'list its members', path: '/members' }),
+    format: (list) => formatMembers(list, Date.now()),
+  })
+  return cluster.id === null ? EXIT.notReady : EXIT.ok
+}
+
+interface MemberStatus extends Member {
+  /** As that node tells it. */
+  status: NodeStatus
+}
+
+/** Prints one node with what it tells of itself. @param node name or id */
+export async function showMember(node: string, flags: ShowFlags): Promise<number> {
+  const { members: all } = await askNode<MemberList>(flags, { to: 'list its members', path: '/members' })
+  const named = membersNamed(all, node)
+  if (named.length > 1)
+    throw new CommandError(EXIT.failed, `${named.length} nodes have the name "${node}": give the id`)
+  const path = `/members/${encodeURIComponent(named[0]?.id ?? node)}`
+  const member = await askNode<MemberStatus>(flags, { to: 'tell of a node', path })
+  show(flags, member, (found) => formatMember(found, Date.now()))
+  return member.status.health.ready ? EXIT.ok : EXIT.notReady
+}
+
+/** @param nowMs wall clock, ms since 1970 */
+export function formatMember({ status, ...member }: MemberStatus, nowMs: number): string {
+  const { name, id, since, zone, roles, version } = member
+  const { tags = [] } = status
+  const place = [`for ${roles.join(', ')}`]
+  if (zone !== null) place.push(`in zone ${zone}`)
+  if (tags.length > 0) place.push(`with tags ${tags.join(', ')}`)
+  const lines = [
+    `${name} (${id}) is ${shownState(member)} since ${formatAge(nowMs - Date.parse(since))}`,
+    `  runs       flockmq ${version}, ${place.join(', ')}`,
+    `  serves     ${status.connections} connections`,
+  ]
+  return `${lines.map(formatLine).join('')}${formatDetails(status.health.reasons, status)}`
+}
+
+/** @param nowMs wall clock, ms since 1970 */
+export function formatMembers({ cluster, members }: MemberList, nowMs: number): string {
+  const rows = members.map((member) => row(member, nowMs))
+  const header = ['NAME', 'ID', 'STATE', 'SINCE', 'ADDRESS', 'RPC', 'VERSION', 'ZONE', 'ROLES', 'INCARNATION']
+  const alive = members.filter(({ state }) => state === 'alive').length
+  const id = cluster.id === null ? 'not formed yet, as far as this node knows' : cluster.id
+  const title = `cluster ${cluster.name} (${id}): ${members.length} known, ${alive} alive, * is the node that was asked`
+  return `${title}\n${formatTable([header, ...rows])}`
+}
+
+function row(member: Member, nowMs: number): string[] {
+  const { name, id, since, address, rpc, version, zone, roles, incarnation, self } = member
+  const age = formatAge(nowMs - Date.parse(since))
+  return [
+    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_LETTERS), shownState(member), age, address, rpc ?? '-'],
+    ...[version, zone ?? '-', roles.join(','), String(incarnation)],
+  ]
+}

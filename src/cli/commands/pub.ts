@@ -1,0 +1,154 @@
+import { readFileSync } from 'node:fs'
+import { createInterface } from 'node:readline'
+import { buffer } from 'node:stream/consumers'
+import type { QoS } from '../../base/message.ts'
+import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
+import { showProperties } from '../../admin/messages/dto.ts'
+import { describe, type MqttClient } from '../client/client.ts'
+import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../client/connect.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { type ApiPlace, apiPlaceOf, publishOverApi } from '../pubsub-http.ts'
+
+export interface PubFlags extends ClientFlags {
+  topic: string
+  qos: QoS
+  retain?: boolean
+  message?: string
+  file?: string
+  /** Each line of standard input is a message. */
+  lines?: boolean
+  /** All of standard input is one. */
+  stdin?: boolean
+  empty?: boolean
+  expiry?: number
+  contentType?: string
+  responseTopic?: string
+  correlation?: string
+  property?: string[]
+  json?: boolean
+}
+
+/** Publishes messages as a client does, or through the API. */
+export async function pub(flags: PubFlags): Promise<number> {
+  checkTopic(flags.topic)
+  const payloads = payloadsOf(flags)
+  const properties = propertiesOf(flags)
+  const place = apiPlaceOf(flags)
+  const wish = { ...flags, properties }
+  const reasons = await (place === null ? asClient(payloads, wish) : throughApi(place, payloads, wish))
+  const refused = [...reasons.keys()].filter((reason) => reason >= 0x80)
+  if (flags.json) process.stdout.write(`${JSON.stringify(summaryOf(flags, reasons))}\n`)
+  else if (refused.length === 0) process.stdout.write(`${sentenceOf(flags, reasons)}\n`)
+  if (refused.length === 0) return EXIT.ok
+  const why = refused.map((reason) => describe(reason)).join(', ')
+  throw new CommandError(EXIT.failed, `The broker did not take every message for "${flags.topic}": ${why}`)
+}
+
+/** How many messages were answered with which reason code. */
+type Reasons = ReadonlyMap<number, number>
+
+type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
+type Wish = PubFlags & { properties: PublishProperties }
+
+async function asClient(payloads: Payloads, wish: Wish): Promise<Reasons> {
+  const client = await connectClient(wish)
+  const reasons = await unlessLost(client, publishAll(client, payloads, wish))
+  await client.end()
+  return reasons
+}
+
+/** One after the other, which keeps their order. */
+async function throughApi(place: ApiPlace, payloads: Payloads, wish: Wish): Promise<Reasons> {
+  const { topic, qos, retain = false, expiry, id, properties } = wish
+  const common = {
+    ...{ topic, qos, retain, ...showProperties(properties) },
+    ...(expiry === undefined ? {} : { expirySeconds: expiry }),
+    ...(id === undefined ? {} : { clientId: id }),
+  }
+  const reasons = new Map<number, number>()
+  for await (const payload of payloads) {
+    const reason = await publishOverApi(place, { ...common, payloadBase64: payload.toString('base64') })
+    reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+  }
+  return reasons
+}
+
+async function publishAll(
+  client: MqttClient,
+  payloads: Payloads,
+  { topic, qos, retain = false, properties }: Wish,
+): Promise<Reasons> {
+  const reasons = new Map<number, number>()
+  const open = new Set<Promise<void>>()
+  for await (const payload of payloads) {
+    await client.ready()
+    const answer = client.publish({ topic, payload, qos, retain, properties }).then((reason) => {
+      reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+      open.delete(answer)
+    })
+    answer.catch(() => {}) // told by the loss of the connection
+    open.add(answer)
+  }
+  await Promise.all(open)
+  await client.settled()
+  return reasons
+}
+
+function payloadsOf(flags: PubFlags): Payloads {
+  const { message, file, lines, stdin, empty } = flags
+  if ([message, file, lines, stdin, empty].filter((given) => given !== undefined).length !== 1) {
+    throw new CommandError(EXIT.usage, 'Say what to publish: one of --message, --file, --stdin, --lines and --empty')
+  }
+  if (message !== undefined) return [Buffer.from(message)]
+  if (file !== undefined) return [readPayload(file)]
+  if (lines) return linesOfStdin()
+  return stdin ? allOfStdin() : [Buffer.alloc(0)]
+}
+
+function readPayload(file: string): Buffer {
+  try {
+    return readFileSync(file)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${(error as Error).message}`, { cause: error })
+  }
+}
+
+async function* linesOfStdin(): AsyncGenerator<Buffer> {
+  for await (const line of createInterface({ input: process.stdin, crlfDelay: Number.POSITIVE_INFINITY })) {
+    yield Buffer.from(line)
+  }
+}
+
+async function* allOfStdin(): AsyncGenerator<Buffer> {
+  yield await buffer(process.stdin)
+}
+
+function propertiesOf({ expiry, contentType, responseTopic, correlation, property = [] }: PubFlags): PublishProperties {
+  if (responseTopic !== undefined) checkTopic(responseTopic)
+  return {
+    ...(expiry === undefined ? {} : { messageExpiryInterval: expiry }),
+    ...(contentType === undefined ? {} : { contentType }),
+    ...(responseTopic === undefined ? {} : { responseTopic }),
+    ...(correlation === undefined ? {} : { correlationData: Buffer.from(correlation) }),
+    ...(property.length === 0 ? {} : { userProperties: property.map(toPair) }),
+  }
+}
+
+function toPair(text: string): [string, string] {
+  const equals = text.indexOf('=')
+  if (equals > 0) return [text.slice(0, equals), text.slice(equals + 1)]
+  throw new CommandError(EXIT.usage, `"${text}" is no property: write --property NAME=VALUE`)
+}
+
+function summaryOf({ topic, qos }: PubFlags, reasons: Reasons): object {
+  const outcomes = [...reasons].map(([reasonCode, count]) => ({ reasonCode, reason: reasonName(reasonCode), count }))
+  return { topic, qos, outcomes }
+}
+
+function sentenceOf({ topic, qos }: PubFlags, reasons: Reasons): string {
+  const count = [...reasons.values()].reduce((sum, each) => sum + each, 0)
+  const messages = `${count} ${count === 1 ? 'message' : 'messages'} to ${topic}`
+  if (qos === 0) return `sent ${messages}`
+  const unheard = reasons.get(REASON.NO_MATCHING_SUBSCRIBERS) ?? 0
+  return `published ${messages}${unheard === 0 ? '' : `; ${unheard === count ? 'nobody' : `for ${unheard} nobody`} has subscribed`}`
+}

@@ -1,0 +1,129 @@
+import { existsSync } from 'node:fs'
+import { silentLogger } from '../../base/logging.ts'
+import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
+import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
+import { type DataFolder, openUsedFolder } from '../../node/data-dir/data-dir.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { printFailure } from '../report-error.ts'
+import { loadFlags } from '../load-config.ts'
+import { formatTable } from '../table.ts'
+import { version } from '../../node/version.ts'
+
+export interface RecoverFlags {
+  range?: string[]
+  all?: boolean
+  yes?: boolean
+  force?: boolean
+  json?: boolean
+}
+
+interface Recovered {
+  path: string
+  hostId: string
+  /** What was asked for, done or not. */
+  ranges: readonly Recovery[]
+  done: boolean
+}
+
+/**
+ * Makes this folder's replicas the only voters of ranges whose majority is lost for ever. Refused while a node runs there;
+ * without `yes` it only tells what it would do.
+ */
+export async function recover(path: string, flags: RecoverFlags): Promise<number> {
+  const wanted = flags.range ?? []
+  if (wanted.length === 0 && flags.all !== true) {
+    throw new CommandError(EXIT.usage, 'Which ranges? Name them with --range ID, or take --all that are in the folder')
+  }
+  const folder = openUsedFolder(path)
+  try {
+    const { ranges, done } = await recoverFolder(folder, flags.all === true ? null : wanted, flags)
+    const recovered: Recovered = { path: folder.path, hostId: folder.hostId, ranges, done }
+    process.stdout.write(flags.json ? `${JSON.stringify(recovered, null, 2)}\n` : formatRecovered(recovered))
+    return ranges.some(({ refused }) => refused !== null) ? EXIT.failed : EXIT.ok
+  } finally {
+    folder.lock.release()
+  }
+}
+
+/** @param wanted null: all */
+async function recoverFolder(folder: DataFolder, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
+  const { openEngine, storePath } = await import('../../node/engine.ts')
+  const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
+  if (!existsSync(storePath(folder.path))) {
+    throw new CommandError(
+      EXIT.failed,
+      `"${folder.path}" holds no ranges: its node kept them in memory, or never had any`,
+    )
+  }
+  const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
+  const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
+  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version() }
+  const engine = await openEngine(config.store, context)
+  try {
+    const known = planRecovery(engine, folder.hostId)
+    const missing = (wanted ?? []).filter((id) => !known.some(({ range }) => range === id))
+    if (missing.length > 0) {
+      const there = known.map(({ range }) => range).join(', ') || 'none'
+      throw new CommandError(EXIT.usage, `There is no range "${missing[0]}" in "${folder.path}"; there are ${there}`)
+    }
+    const running = force === true ? new Map<string, string>() : await runningNodes(folder, known)
+    const ranges = known
+      .filter(({ range }) => wanted === null || wanted.includes(range))
+      .map((recovery) => {
+        if (recovery.refused !== null) return recovery
+        return { ...recovery, refused: objection(votersOf(engine, recovery), folder.hostId, running) }
+      })
+    const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
+    if (!yes || todo.length === 0) return { ranges, done: false }
+    // All or none: a range whose neighbours are another node's is no worse off, one that is half recovered is.
+    const writes = todo.flatMap((recovery) => recoveryWrites(engine, folder.hostId, recovery))
+    await engine.write({ writes, sync: true })
+    return { ranges, done: true }
+  } finally {
+    await engine.close()
+  }
+}
+
+/** Returns the names, by id, of the other replicas' nodes that accept connections. */
+async function runningNodes(folder: DataFolder, ranges: readonly Recovery[]): Promise<Map<string, string>> {
+  const holders = new Set(ranges.flatMap(({ others }) => others))
+  const nodes = readAddresses(folder.path).filter(({ id }) => holders.has(id))
+  const listening = await Promise.all(nodes.map(isListening))
+  return new Map(nodes.filter((_, index) => listening[index]).map(({ id, name }) => [id, name]))
+}
+
+/** Recovering a range that still has a quorum would fork it and discard acknowledged writes. */
+function objection(voters: readonly string[], self: string, running: ReadonlyMap<string, string>): string | null {
+  const names = voters.flatMap((id) => running.get(id) ?? []).sort()
+  const available = names.length + (voters.includes(self) ? 1 : 0)
+  if (names.length === 0 || available <= voters.length / 2) return null
+  return `it has a quorum once this node is started (running voters: ${names.join(', ')}); use --force if their data is lost`
+}
+
+export function formatRecovered({ path, hostId, ranges, done }: Recovered): string {
+  const rows = ranges.map(({ range, role, others, applied, commit, last, lastTerm, changes, refused, alone }) => {
+    const what =
+      refused !== null ? `CANNOT: ${refused}` : alone ? 'is alone already' : done ? 'recovered' : 'would be recovered'
+    const figures = [applied, commit, last, lastTerm, changes].map(String)
+    return [range, role ?? '-', ...figures, others.join(',') || '-', what]
+  })
+  const header = ['RANGE', 'WAS', 'APPLIED', 'COMMIT', 'LAST', 'LAST TERM', 'CHANGES DROPPED', 'GIVEN UP ON', '']
+  const table = formatTable([header, ...rows])
+  const todo = ranges.filter(({ refused, alone }) => refused === null && !alone).length
+  const title = `${path}, host ${hostId}\n`
+  return todo === 0 ? `${title}${table}\nThere is nothing to recover.\n` : `${title}${table}\n${warning(done)}`
+}
+
+function warning(done: boolean): string {
+  const lines = [
+    'WARNING: a majority of these ranges is given up for ever.',
+    '  If the missing nodes are only down and their disks are intact, restart them instead: that loses nothing.',
+    '  What was acknowledged to clients and had not reached this node yet IS LOST.',
+    '  Do this on ONE node for each range: the one with the highest LAST TERM, and among those the highest LAST.',
+    '  The nodes under GIVEN UP ON must NEVER be started again with their old data: empty their folders first.',
+    done
+      ? 'Done. Start this node: it serves these ranges alone, and they are copied to other nodes as the balancers see fit.'
+      : 'Nothing was changed. Do it with --yes.',
+  ]
+  return `${lines.join('\n')}\n`
+}

@@ -1,0 +1,89 @@
+import type { Expired, SessionEnd } from '../../admin/sessions/sessions.ts'
+import type { SessionInfo, SessionList } from '../../admin/sessions/views.ts'
+import { askNode } from '../api-client.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
+import { show, type WatchFlags, watch } from '../output.ts'
+import { askSubscriptions } from './subscriptions.ts'
+import { formatLine } from '../table.ts'
+import { clientPath, type TenantFlags, tenantPath } from '../tenant-option.ts'
+
+interface ListFlags extends TenantFlags, WatchFlags {
+  online?: boolean
+  offline?: boolean
+  prefix?: string
+  node?: string
+  after?: string
+  limit: number
+}
+
+const PAGE = 1_000
+const EXPIRE_MS_MAX = 60_000
+
+/** Prints sessions. */
+export async function listSessions(flags: ListFlags): Promise<number> {
+  if (flags.online && flags.offline) throw new CommandError(EXIT.usage, 'Give --online or --offline, not both')
+  await watch(flags, { look: () => askSessions(flags), format: (list) => formatSessions(list, Date.now()) })
+  return EXIT.ok
+}
+
+/** Page by page, until there are as many as asked for. */
+async function askSessions(flags: ListFlags): Promise<SessionList> {
+  const { online, offline, prefix, node, after = '', limit } = flags
+  const state = online ? 'online' : offline ? 'offline' : undefined
+  const chosen = Object.entries({ state, prefix, node }).filter((each): each is [string, string] => Boolean(each[1]))
+  const sessions: SessionInfo[] = []
+  const silent = new Map<string, SessionList['silent'][number]>()
+  let next: string | null = after
+  while (next !== null && sessions.length < limit) {
+    const most = String(Math.min(PAGE, limit - sessions.length))
+    const query = new URLSearchParams([...chosen, ['after', next], ['limit', most]])
+    const path = `${tenantPath(flags.tenant)}/sessions?${query}`
+    const page: SessionList = await askNode(flags, { to: 'list sessions', path })
+    sessions.push(...page.sessions)
+    for (const each of page.silent) silent.set(each.node, each)
+    next = page.next
+  }
+  return { sessions, next, silent: [...silent.values()] }
+}
+
+/** Prints one session with its subscriptions. */
+export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  const look = async () => {
+    const session = await askNode<SessionInfo>(flags, { to: 'show a session', path: clientPath(client, flags) })
+    return { session, ...(await askSubscriptions(client, flags)) }
+  }
+  const format = ({ session, subscriptions }: Awaited<ReturnType<typeof look>>) => {
+    return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}`
+  }
+  await watch(flags, { look, format })
+  return EXIT.ok
+}
+
+/** Ends a connection, and the session too with `remove`. */
+export async function endSession(
+  client: string,
+  flags: TenantFlags & { remove?: true; to?: string; permanent?: boolean },
+): Promise<number> {
+  const { remove, to: reference, permanent } = flags
+  const given = Object.entries({ remove, reference, permanent }).filter(([, value]) => value !== undefined)
+  const query = new URLSearchParams(given.map(([name, value]): [string, string] => [name, String(value)]))
+  const path = `${clientPath(client, flags)}?${query}`
+  const end = await askNode<SessionEnd>(flags, { to: 'end a session', path, method: 'DELETE' })
+  const done = [end.disconnected ? 'disconnected' : '', end.removed ? 'removed its session' : ''].filter(Boolean)
+  return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
+}
+
+/** Ends idle sessions, some thousand a call. */
+export async function expireSessions(flags: TenantFlags & { idle: number }): Promise<number> {
+  let expired = 0
+  for (let after: string | null = ''; after !== null; ) {
+    const path = `${tenantPath(flags.tenant)}/sessions/expire`
+    const body = { idleSeconds: flags.idle, after }
+    const request = { to: 'expire sessions', path, method: 'POST', body, msMax: EXPIRE_MS_MAX } as const
+    const answer: Expired = await askNode(flags, request)
+    expired += answer.expired
+    after = answer.next
+  }
+  return show(flags, { expired }, () => `ended ${expired} ${expired === 1 ? 'session' : 'sessions'}\n`)
+}

@@ -1,0 +1,166 @@
+import { join } from 'node:path'
+import type { Logger } from '../../base/logging.ts'
+import type { Config, LoadedConfig } from '../../config/index.ts'
+import type { RunningNode } from '../../node/contract.ts'
+import { LOG_FILE, openDataFolder } from '../../node/data-dir/data-dir.ts'
+import type { FolderLock } from '../../node/data-dir/lock.ts'
+import { openFilesMax } from '../../node/fd-limit.ts'
+import { tellParent } from '../daemon.ts'
+import { EXIT } from '../exit.ts'
+import { boundLogFile } from '../log-file.ts'
+import { describeFailure, printFailure } from '../report-error.ts'
+import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { version } from '../../node/version.ts'
+
+const READY_POLL_MS = 100
+
+/** Runs a node in this process until a signal stops it. Resolves with the exit code. */
+export async function start(flags: ConfigFlags): Promise<number> {
+  const startedMs = performance.now()
+  const loaded = loadFlags(flags)
+  const folder = openDataFolder(loaded.config.node.data)
+  // After a crash or an overdue stop the storage engine still writes, so the lock stays until the kernel releases it.
+  process.once('exit', folder.lock.removePidFile)
+  try {
+    const exitCode = await runNode(loaded, folder, startedMs)
+    if (exitCode === EXIT.ok) folder.lock.release()
+    return exitCode
+  } catch (error) {
+    folder.lock.release()
+    throw error
+  }
+}
+
+async function runNode(
+  { config, warnings }: LoadedConfig,
+  folder: ReturnType<typeof openDataFolder>,
+  startedMs: number,
+): Promise<number> {
+  const { createLogger } = await import('../../telemetry/logging.ts')
+  const log = createLogger(config.log)
+  // What it prints is a log, too: see createLogger.
+  process.stdout.removeAllListeners('error').on('error', () => {})
+  // In the background: see `startDaemon`.
+  if (process.send !== undefined) boundLogFile(join(folder.path, LOG_FILE))
+  watchCrashes(log)
+  const stopAsked = watchSignals(log)
+  warnOfSurroundings(config, folder.lock, log)
+  for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
+  const { startNode } = await import('../../node/index.ts')
+  const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version(), refuse }
+  const starting = startNode(config, context)
+  const node = await Promise.race([starting, stopAsked])
+  if (node !== 'stop') {
+    folder.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
+    if ((await Promise.race([node.admitted(), stopAsked])) !== 'stop') {
+      announce(node, config, { log, path: folder.path, startedMs })
+      await tellParent({ type: 'ready', pid: process.pid })
+    }
+    await Promise.race([stopAsked, node.left])
+  }
+  return await stopWithin(config.node.stopSecondsMax, starting, log)
+}
+
+/** Ends the process immediately: a node that the cluster rejects must not hand over or announce anything. */
+function refuse(error: Error): void {
+  const failure = describeFailure(error)
+  printFailure(failure.message)
+  void tellParent({ type: 'failed', ...failure }).then(() => process.exit(failure.exitCode))
+}
+
+/** Stops the node, which may still be starting, but waits no longer than configured. */
+async function stopWithin(seconds: number, starting: Promise<RunningNode>, log: Logger): Promise<number> {
+  const overdue = Symbol()
+  const stopping = starting.then((node) => node.stop())
+  const timeout = new Promise<symbol>((resolve) => setTimeout(resolve, seconds * 1000, overdue).unref())
+  if ((await Promise.race([stopping, timeout])) === overdue) {
+    log.error({ seconds }, 'The stop took longer than node.stopSecondsMax: the process ends now')
+    return EXIT.failed
+  }
+  log.info({}, 'Stopped')
+  return EXIT.ok
+}
+
+/** Resolves at the first signal; the second one ends the process at once. */
+function watchSignals(log: Logger): Promise<'stop'> {
+  return new Promise((resolve) => {
+    let asked = false
+    const onSignal = (signal: NodeJS.Signals) => {
+      if (asked) {
+        log.warn({ signal }, 'Second signal: the process ends now')
+        process.exit(EXIT.failed)
+      }
+      asked = true
+      log.info({ signal }, 'Stopping')
+      resolve('stop')
+    }
+    for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
+    // The terminal was closed. Without one it comes to daemons to read their files again, and from a shell to what
+    // `nohup` began, which Node does not respect.
+    if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
+    else process.on('SIGHUP', (signal) => log.info({ signal }, 'Ignored: settings change by `flockmq settings`'))
+  })
+}
+
+/** What nobody caught is our mistake: the process tells it and ends, because its state can no longer be trusted. */
+function watchCrashes(log: Logger): void {
+  const crash = (error: unknown) => {
+    log.error({ err: error }, 'The process ends: an error that nobody expected')
+    process.exit(EXIT.failed)
+  }
+  process.on('uncaughtException', crash)
+  process.on('unhandledRejection', crash)
+}
+
+interface StartFacts {
+  log: Logger
+  path: string
+  startedMs: number
+}
+
+function announce(node: RunningNode, config: Config, facts: StartFacts): void {
+  const { log, path, startedMs } = facts
+  const waiting = waitsFor(node)
+  const isReady = waiting.length === 0
+  if (!isReady) announceReady(node, config, facts)
+  const ms = Math.round(performance.now() - startedMs)
+  if (config.log.format === 'json') {
+    for (const listener of node.listeners) log.info(listener, 'Listening')
+    log.info({ version: version(), data: path, pid: process.pid, ms }, isReady ? 'Ready' : 'Started')
+    return
+  }
+  const lines = node.listeners.map(({ name, type, address }) => `listening  ${name} (${type}) ${address}`)
+  lines.push(
+    `${isReady ? 'ready  ' : 'started'}    flockmq ${version()}, data ${path}, pid ${process.pid}, in ${ms} ms`,
+  )
+  for (const { message } of waiting) lines.push(`not ready  ${message}`)
+  process.stdout.write(`${lines.join('\n')}\n`)
+}
+
+/** What else keeps it from serving passes by itself, and soon. */
+function waitsFor(node: RunningNode): { message: string }[] {
+  return node.health().reasons.filter(({ part }) => part === 'cluster')
+}
+
+/** As soon as it has found the others. */
+function announceReady(node: RunningNode, config: Config, { log, startedMs }: StartFacts): void {
+  const timer = setInterval(async () => {
+    if (waitsFor(node).length > 0) return
+    clearInterval(timer)
+    await node.admitted()
+    const ms = Math.round(performance.now() - startedMs)
+    if (config.log.format === 'json') log.info({ ms }, 'Ready')
+    else process.stdout.write(`ready      after ${ms} ms\n`)
+  }, READY_POLL_MS).unref()
+}
+
+function warnOfSurroundings(config: Config, lock: FolderLock, log: Logger): void {
+  if (!lock.heldByKernel) {
+    log.warn({}, 'File locks are not available here: nothing stops another container from using this data directory')
+  }
+  if (process.getuid?.() === 0) log.warn({}, 'Running as root: a user of its own, without privileges, is enough')
+  const filesMax = openFilesMax()
+  if (filesMax < Math.min(config.mqtt.limits.connectionsMax, 10_000)) {
+    log.warn({ filesMax }, 'The limit of open files allows few connections: raise it (ulimit -n, LimitNOFILE)')
+  }
+}

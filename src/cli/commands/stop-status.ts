@@ -1,0 +1,100 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Health } from '../../base/health.ts'
+import type { ListenerInfo } from '../../node/contract.ts'
+import { isAlive } from '../../node/data-dir/lock.ts'
+import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import { getJson } from '../api-client.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { type NodeFlags, requireHolder, type Target, targetOf } from '../target.ts'
+
+const POLL_MS = 50
+
+/** Asks the node on the data folder to stop, and waits until its process is gone. */
+export async function stop(flags: ConfigFlags & { timeout: number }): Promise<number> {
+  const { config } = loadFlags(flags, ['node.data'])
+  const holder = requireHolder(config.node.data)
+  process.kill(holder.pid, 'SIGTERM')
+  const endMs = performance.now() + flags.timeout * 1000
+  while (isAlive(holder)) {
+    if (performance.now() > endMs) {
+      throw new CommandError(EXIT.failed, `Process ${holder.pid} still runs after ${flags.timeout} seconds`)
+    }
+    await delay(POLL_MS)
+  }
+  process.stdout.write(`stopped ${holder.pid}\n`)
+  return EXIT.ok
+}
+
+/** What a node tells of itself. */
+export interface NodeStatus {
+  connections: number
+  /** Absent: an older version tells none. */
+  tags?: readonly string[]
+  cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
+  listeners: ListenerInfo[]
+  health: Health
+  /** Absent from nodes of an older release. */
+  tolerance?: FailureTolerance
+}
+
+interface Status {
+  /** Null: it was named by its address. */
+  pid: number | null
+  api: string
+  ready: boolean
+  degraded: boolean
+  reasons: Health['reasons']
+  /** Nothing, where its token is not known. */
+  details: Partial<NodeStatus>
+}
+
+/** Prints how a node does. */
+export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
+  const found = await askStatus(targetOf(flags))
+  process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
+  return found.ready ? EXIT.ok : EXIT.notReady
+}
+
+async function askStatus(target: Target): Promise<Status> {
+  const { pid, api } = target
+  const unreachable = (message: string): Status => {
+    return { pid, api, ready: false, degraded: false, reasons: [{ part: 'api', message }], details: {} }
+  }
+  if (api === '') return unreachable('the node is still starting')
+  try {
+    const health = (await getJson(target, '/readyz')) as Health
+    const details = await getJson(target, '/api/v1/status').catch(() => ({}))
+    const { ready, degraded = false, reasons } = health
+    return { pid, api, ready, degraded, reasons, details: details as Partial<NodeStatus> }
+  } catch (error) {
+    return unreachable(`${api} does not answer: ${(error as Error).message}`)
+  }
+}
+
+function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): string {
+  const own = pid === null ? '' : `, pid ${pid}`
+  const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
+}
+
+/** What keeps a node from serving, its cluster, and where it listens. */
+export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
+  const { cluster, tolerance, listeners = [] } = details
+  const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
+  if (cluster !== undefined) {
+    const { name, id, members, alive, stopped = 0 } = cluster
+    const counts = `${members} members, ${alive} alive${stopped > 0 ? `, ${stopped} stopped` : ''}`
+    lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
+  }
+  if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
+  for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
+  return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {
+  const failures = `${nodeFailures} node ${nodeFailures === 1 ? 'failure' : 'failures'}`
+  const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
+  if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
+  return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
+}

@@ -1,0 +1,33 @@
+import type { StoreInfo, StoreList } from '../../admin/ranges/stores.ts'
+import { askNode } from '../api-client.ts'
+import { EXIT } from '../exit.ts'
+import { type WatchFlags, watch } from '../output.ts'
+import { formatBytes, formatTable } from '../table.ts'
+
+const FIGURES = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
+
+/** Prints what the store of each node holds, and how much room it has. */
+export async function stores(flags: WatchFlags): Promise<number> {
+  const look = () => askNode<StoreList>(flags, { to: 'list the stores', path: '/stores' })
+  await watch(flags, { look, format: formatStores })
+  return EXIT.ok
+}
+
+export function formatStores({ stores: found }: StoreList): string {
+  const rows = found.map((store) => {
+    const { node, zone, freeBytes, sizeBytes, replicas, leaders } = store
+    const free = freeBytes === null ? '-' : formatBytes(freeBytes)
+    return [node, zone ?? '-', stateOf(store), free, formatBytes(sizeBytes), String(replicas), String(leaders)]
+  })
+  return formatTable([['NODE', 'ZONE', 'STATE', ...FIGURES], ...rows], new Set(FIGURES))
+}
+
+function stateOf({ alive, stopped, full, draining, decommissioning }: StoreInfo): string {
+  const states = [
+    ...(alive ? [] : [stopped ? 'stopped' : 'dead']),
+    ...(full ? ['full'] : []),
+    ...(draining ? ['draining'] : []),
+    ...(decommissioning ? ['decommissioning'] : []),
+  ]
+  return states.length === 0 ? 'ok' : states.join(', ')
+}

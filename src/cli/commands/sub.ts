@@ -1,0 +1,125 @@
+import { escapeText } from '../../base/escape.ts'
+import type { QoS } from '../../base/message.ts'
+import { isValidTopicFilter } from '../../base/topic.ts'
+import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
+import { showBytes, showProperties } from '../../admin/messages/dto.ts'
+import { describe, type MqttClient } from '../client/client.ts'
+import { type ClientFlags, connectClient, unlessLost } from '../client/connect.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { type ApiPlace, apiPlaceOf, readOverApi } from '../pubsub-http.ts'
+import { payloadOf } from './retained.ts'
+import { formatJson, formatPayload } from '../table.ts'
+
+export interface SubFlags extends ClientFlags {
+  topic: string[]
+  qos: QoS
+  verbose?: boolean
+  /** After so many messages it ends. */
+  count?: number
+  /** Seconds after which it ends. */
+  timeout?: number
+  /** False: only what is published from now on. */
+  retained: boolean
+  json?: boolean
+}
+
+/** Prints the messages of some filters as a client gets them, or the API tells them, until there were enough or a signal comes. */
+export async function sub(flags: SubFlags): Promise<number> {
+  const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
+  const { count = Number.POSITIVE_INFINITY } = flags
+  const place = apiPlaceOf(flags)
+  const printed = await (place === null ? asClient(subscriptions, flags) : throughApi(place, flags))
+  if (printed >= count || count === Number.POSITIVE_INFINITY) return EXIT.ok
+  throw new CommandError(EXIT.failed, `${printed} of ${count} messages came`)
+}
+
+/** Resolves with how many were printed. */
+async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise<number> {
+  const { count = Number.POSITIVE_INFINITY } = flags
+  let printed = 0
+  let enough = () => {}
+  const ended = new Promise<void>((resolve) => {
+    enough = resolve
+  })
+  const client = await connectClient(flags, (message) => {
+    process.stdout.write(format(message, flags))
+    if (++printed >= count) enough()
+    return printed < count
+  })
+  const forget = whenOver(flags, enough)
+  try {
+    await unlessLost(client, subscribe(client, subscriptions))
+    await unlessLost(client, ended)
+  } finally {
+    forget()
+  }
+  await client.end()
+  return printed
+}
+
+/** The same. */
+async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
+  const { topic: filters, retained, count = Number.POSITIVE_INFINITY, json } = flags
+  const over = new AbortController()
+  const forget = whenOver(flags, () => over.abort())
+  let printed = 0
+  try {
+    for await (const message of readOverApi(place, { filters, retained }, over.signal)) {
+      process.stdout.write(json ? formatJson(message) : lineOf(message.topic, payloadOf(message), flags))
+      if (++printed >= count) break
+    }
+  } finally {
+    forget()
+    over.abort()
+  }
+  return printed
+}
+
+/** Calls back at a signal, or when the time is over. The returned function ends that. */
+function whenOver({ timeout }: SubFlags, over: () => void): () => void {
+  const signals = ['SIGINT', 'SIGTERM'] as const
+  for (const signal of signals) process.once(signal, over)
+  const timer = timeout === undefined ? undefined : setTimeout(over, timeout * 1000)
+  return () => {
+    clearTimeout(timer)
+    for (const signal of signals) process.off(signal, over)
+  }
+}
+
+async function subscribe(client: MqttClient, subscriptions: Subscription[]): Promise<void> {
+  const reasons = await client.subscribe(subscriptions)
+  const refused = reasons.findIndex((reason) => reason >= 0x80)
+  if (refused < 0) return
+  const { filter } = subscriptions[refused]!
+  throw new CommandError(
+    EXIT.failed,
+    `The broker refuses the subscription to "${filter}": ${describe(reasons[refused]!)}`,
+  )
+}
+
+function subscriptionOf(filter: string, { qos, retained }: SubFlags): Subscription {
+  if (!isValidTopicFilter(filter)) {
+    const rule = '+ stands for one level, and # for all that follow, at the end'
+    throw new CommandError(EXIT.usage, `"${filter}" is no topic filter: ${rule}`)
+  }
+  return { filter, qos, noLocal: false, retainAsPublished: false, retainHandling: retained ? 0 : 2 }
+}
+
+/** The payload as it came; with `json` in the words of the HTTP API. */
+function format(message: Publish, flags: SubFlags): string | Buffer {
+  const { topic, payload, qos, retain, properties } = message
+  if (!flags.json) return lineOf(topic, payload, flags)
+  const { messageExpiryInterval: expirySeconds } = properties
+  const shown = {
+    topic,
+    ...showBytes('payload', payload),
+    ...{ bytes: payload.length, qos, retain, time: new Date().toISOString() },
+    ...(expirySeconds === undefined ? {} : { expirySeconds }),
+    ...showProperties(properties),
+  }
+  return formatJson(shown)
+}
+
+function lineOf(topic: string, payload: Uint8Array, { verbose }: SubFlags): Buffer {
+  return Buffer.concat([Buffer.from(verbose ? `${escapeText(topic)} ` : ''), formatPayload(payload), Buffer.from('\n')])
+}

@@ -1,0 +1,48 @@
+import type { SubscriptionInfo, SubscriptionList } from '../../admin/sessions/subscriptions.ts'
+import { askNode } from '../api-client.ts'
+import { EXIT } from '../exit.ts'
+import { formatSubscriptions } from '../session-tables.ts'
+import { show, type WatchFlags, watch } from '../output.ts'
+import { formatLine } from '../table.ts'
+import { clientPath, type TenantFlags } from '../tenant-option.ts'
+
+const PAGE = '1000'
+
+/** Prints what a client has subscribed to. */
+export async function listSubscriptions(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  await watch(flags, { look: () => askSubscriptions(client, flags), format: formatSubscriptions })
+  return EXIT.ok
+}
+
+/** All pages. */
+export async function askSubscriptions(
+  client: string,
+  flags: TenantFlags,
+): Promise<{ subscriptions: SubscriptionInfo[] }> {
+  const subscriptions: SubscriptionInfo[] = []
+  for (let after: string | null = ''; after !== null; ) {
+    const query = new URLSearchParams({ after, limit: PAGE })
+    const path = `${clientPath(client, flags)}/subscriptions?${query}`
+    const page: SubscriptionList = await askNode(flags, { to: 'list subscriptions', path })
+    subscriptions.push(...page.subscriptions)
+    after = page.next
+  }
+  return { subscriptions }
+}
+
+export async function addSubscription(
+  client: string,
+  filter: string,
+  flags: TenantFlags & { qos: number; retained: boolean },
+): Promise<number> {
+  const body = { filter, qos: flags.qos, retainHandling: flags.retained ? 0 : 2 }
+  const path = `${clientPath(client, flags)}/subscriptions`
+  const granted = await askNode<SubscriptionInfo>(flags, { to: 'subscribe a client', path, method: 'POST', body })
+  return show(flags, granted, ({ qos }) => formatLine(`${client} is subscribed to ${filter} with QoS ${qos}`))
+}
+
+export async function removeSubscription(client: string, filter: string, flags: TenantFlags): Promise<number> {
+  const path = `${clientPath(client, flags)}/subscriptions?${new URLSearchParams({ filter })}`
+  const removed = await askNode(flags, { to: 'unsubscribe a client', path, method: 'DELETE' })
+  return show(flags, removed, () => formatLine(`${client} is not subscribed to ${filter} any more`))
+}

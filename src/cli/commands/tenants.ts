@@ -1,0 +1,24 @@
+import type { TenantList } from '../../admin/sessions/views.ts'
+import { askNode } from '../api-client.ts'
+import { EXIT } from '../exit.ts'
+import { formatSilent } from '../session-tables.ts'
+import { type WatchFlags, watch } from '../output.ts'
+import { formatLine, formatTable } from '../table.ts'
+
+/** Prints the tenants that anything is known of. */
+export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
+  const { after = '', limit } = flags
+  const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
+  await watch(flags, { look: () => askNode<TenantList>(flags, { to: 'list tenants', path }), format: formatTenants })
+  return EXIT.ok
+}
+
+export function formatTenants({ tenants: found, next, silent }: TenantList): string {
+  const rows = found.map(({ tenant, connections, sessions, retained, configured }) => {
+    return [tenant, ...[connections, sessions, retained].map(String), configured ? 'own' : '-']
+  })
+  const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']
+  const table = formatTable([['TENANT', ...counts, 'SETTINGS'], ...rows], new Set(counts))
+  const more = next === null ? '' : formatLine(`There are more: --after ${next}, or a larger --limit`)
+  return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatSilent(silent)}`
+}

@@ -1,0 +1,42 @@
+import type { Top } from '../../admin/sessions/top.ts'
+import { askNode } from '../api-client.ts'
+import { EXIT } from '../exit.ts'
+import { formatSilent } from '../session-tables.ts'
+import { type WatchFlags, watch } from '../output.ts'
+import { formatBytes, formatTable } from '../table.ts'
+import { tenantPath } from '../tenant-option.ts'
+
+/** Prints who is busy, as of the last second. */
+export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
+  const { tenant, limit } = flags
+  const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
+  const look = () => askNode<Top>(flags, { to: 'tell who is busy', path })
+  // The node looks for a second each time.
+  await watch(flags, { look, format: formatTop, everyMs: 0 })
+  return EXIT.ok
+}
+
+export function formatTop({ clients, slow, tenants, silent }: Top): string {
+  const tables = [tableOfTenants(tenants), tableOfClients('BUSY CLIENT', clients), tableOfClients('SLOW CLIENT', slow)]
+  const shown = tables.filter(Boolean)
+  return `${shown.length === 0 ? 'Nobody is busy.\n' : shown.join('\n')}${formatSilent(silent)}`
+}
+
+function tableOfTenants(tenants: Top['tenants']): string {
+  if (tenants.length === 0) return ''
+  const header = ['TENANT', 'CONNECTIONS', 'IN/S', 'OUT/S']
+  const rows = tenants.map(({ tenant, connections, messagesIn, messagesOut }) => {
+    return [tenant, String(connections), String(Math.round(messagesIn)), String(Math.round(messagesOut))]
+  })
+  return formatTable([header, ...rows], new Set(header.slice(1)))
+}
+
+function tableOfClients(title: string, clients: Top['clients']): string {
+  if (clients.length === 0) return ''
+  const figures = ['IN', 'OUT', 'WAITING', 'LOST/S']
+  const rate = (bytes: number) => `${formatBytes(Math.round(bytes))}/s`
+  const rows = clients.map(({ client, tenant, node, bytesIn, bytesOut, waitingBytes, lost }) => {
+    return [client, tenant, node, rate(bytesIn), rate(bytesOut), formatBytes(waitingBytes), String(Math.round(lost))]
+  })
+  return formatTable([[title, 'TENANT', 'NODE', ...figures], ...rows], new Set(figures))
+}

@@ -1,0 +1,90 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import type { ShownEvent, TraceEnd, TraceInfo, TraceList, TracePage } from '../../admin/sessions/traces.ts'
+import { askNode } from '../api-client.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { formatSilent } from '../session-tables.ts'
+import { show } from '../output.ts'
+import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
+import { type TenantFlags, tenantPath } from '../tenant-option.ts'
+
+/** Between two looks at what a trace has heard. */
+const LOOK_MS = 500
+const PAGE = '1000'
+
+interface TraceFlags extends TenantFlags {
+  topic?: string
+  address?: string
+  seconds: number
+}
+
+/** Begins a trace, and prints its events until it is over. */
+export async function trace(client: string | null, flags: TraceFlags): Promise<number> {
+  const { topic, address, seconds } = flags
+  const wish = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
+  if (Object.keys(wish).length === 0) throw new CommandError(EXIT.usage, 'Say whom: CLIENT, --topic or --address')
+  const request = { to: 'begin a trace', path: pathOf(flags), method: 'POST', body: { ...wish, seconds } } as const
+  const { id } = await askNode<TraceInfo>(flags, request)
+  await readTrace(id, flags)
+  return endTrace(id, flags)
+}
+
+/**
+ * Prints what a trace has heard and hears, until it is over, Ctrl-C, or nobody reads what it prints.
+ *
+ * @param ask gives a page
+ */
+export async function readTrace(id: string, flags: TenantFlags, ask = askNode<TracePage>): Promise<number> {
+  let interrupted = false
+  const interrupt = () => {
+    interrupted = true
+  }
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, interrupt)
+  // In place of the end of the process: a trace that stays open costs its nodes time.
+  process.stdout.removeAllListeners('error').on('error', interrupt)
+  const missing = new Set<string>()
+  for (let after: string | null = ''; after !== null && !interrupted; ) {
+    const path = `${pathOf(flags)}/${encodeURIComponent(id)}?${new URLSearchParams({ after, limit: PAGE })}`
+    const page = await ask(flags, { to: 'read a trace', path })
+    for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
+    if (page.lost > 0) process.stderr.write(`${page.lost} events were not kept: there were too many\n`)
+    process.stderr.write(formatSilent(page.silent.filter(({ node }) => !missing.has(node))))
+    for (const { node } of page.silent) missing.add(node)
+    after = page.next
+    if (page.events.length === 0 && after !== null) await delay(LOOK_MS)
+  }
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.off(signal, interrupt)
+  return EXIT.ok
+}
+
+export async function endTrace(id: string, flags: TenantFlags): Promise<number> {
+  const path = `${pathOf(flags)}/${encodeURIComponent(id)}`
+  const { silent } = await askNode<TraceEnd>(flags, { to: 'end a trace', path, method: 'DELETE' })
+  process.stderr.write(formatSilent(silent))
+  return EXIT.ok
+}
+
+export async function listTraces(flags: TenantFlags): Promise<number> {
+  const list = await askNode<TraceList>(flags, { to: 'list traces', path: pathOf(flags) })
+  return show(flags, list, (found) => formatTraces(found, Date.now()))
+}
+
+function pathOf({ tenant }: TenantFlags): string {
+  return `${tenantPath(tenant)}/traces`
+}
+
+/** @param nowMs wall clock, ms since 1970 */
+export function formatTraces({ traces, silent }: TraceList, nowMs: number): string {
+  const rows = traces.map(({ id, client, topic, address, until }) => {
+    const leftMs = Date.parse(until) - nowMs
+    return [id, client ?? '-', topic ?? '-', address ?? '-', leftMs > 0 ? `in ${formatAge(leftMs)}` : 'is over']
+  })
+  const table = formatTable([['TRACE', 'CLIENT', 'TOPIC', 'ADDRESS', 'ENDS'], ...rows])
+  return `${rows.length === 0 ? 'There are no traces.\n' : table}${formatSilent(silent)}`
+}
+
+export function formatEvent({ time, node, type, clientId, reasonCode, detail }: ShownEvent): string {
+  const more = Object.entries(detail).filter(([, value]) => value !== '')
+  const words = more.map(([name, value]) => `${name}=${typeof value === 'string' ? JSON.stringify(value) : value}`)
+  const code = reasonCode === 0 ? '' : ` 0x${reasonCode.toString(16).padStart(2, '0')}`
+  return formatLine([time, node, clientId, `${type}${code}`, words.join(' ')].join('  ').trimEnd())
+}

@@ -1,0 +1,56 @@
+import { type Argument, type Command, InvalidArgumentError, type Option } from 'commander'
+import type { OptionUnit } from '../base/option.ts'
+import { findChoice } from '../base/option-value.ts'
+import { parseQuantity, quantityExamples } from '../base/quantity.ts'
+import { expandHome, UnresolvedReference } from '../config/references.ts'
+
+const PATH_PLACEHOLDERS = new Set(['file', 'folder', 'directory', 'path'])
+const UNITS = new Map<string, OptionUnit>([
+  ['seconds', 'seconds'],
+  ['n', 'count'],
+  ['count', 'count'],
+  ['percent', 'percent'],
+])
+
+/**
+ * Makes flags and arguments read their values as the configuration does. The placeholder decides: `<file>` expands `~`,
+ * `<seconds>` takes `1m30s`, `<count>` takes `10k`. Choices ignore letter case. Call it after all commands are added.
+ */
+export function normalizeFlagValues(command: Command): void {
+  for (const option of command.options) {
+    // `--data` sets node.data, which the configuration expands itself.
+    if (option.long === '--data') continue
+    normalize(option, option.long === '--seconds' ? 'seconds' : (/<(\w+)>/.exec(option.flags)?.[1] ?? ''))
+  }
+  for (const argument of command.registeredArguments) normalize(argument, argument.name())
+  for (const subcommand of command.commands) normalizeFlagValues(subcommand)
+}
+
+function normalize(target: Option | Argument, placeholder: string): void {
+  const convert = converterFor(placeholder, target.argChoices)
+  if (convert === null || target.variadic) return
+  const parse = target.parseArg
+  target.argParser((text, previous: unknown) => (parse ? parse(convert(text), previous) : convert(text)))
+}
+
+function converterFor(placeholder: string, choices: string[] | undefined): ((text: string) => string) | null {
+  if (choices !== undefined) return (text) => findChoice(choices, text) ?? text
+  if (PATH_PLACEHOLDERS.has(placeholder)) return toPath
+  const unit = UNITS.get(placeholder)
+  return unit === undefined ? null : (text) => toNumberText(text, unit)
+}
+
+function toPath(text: string): string {
+  try {
+    return expandHome(text, process.env)
+  } catch (error) {
+    throw error instanceof UnresolvedReference ? new InvalidArgumentError(error.message) : error
+  }
+}
+
+function toNumberText(text: string, unit: OptionUnit): string {
+  if (!Number.isNaN(Number(text))) return text
+  const value = parseQuantity(text, unit)
+  if (value === undefined) throw new InvalidArgumentError(`Write a number such as ${quantityExamples(unit)}.`)
+  return String(value)
+}

@@ -1,0 +1,82 @@
+import { availableParallelism, hostname } from 'node:os'
+import { BrokerError } from '../base/errors.ts'
+import {
+  API_URL_VARIABLE,
+  CONFIG_FILE_VARIABLE,
+  type ConfigRequest,
+  inspectConfig,
+  type LoadedConfig,
+  loadConfig,
+} from '../config/index.ts'
+import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
+import { memoryBytes } from '../node/memory-limits.ts'
+import { CommandError, EXIT } from './exit.ts'
+
+/** The options by which every command learns the configuration. */
+export interface ConfigFlags {
+  config?: string
+  set?: string[]
+  data?: string
+  acceptLoss?: boolean
+  seed?: string[]
+}
+
+/** The address of a node that runs elsewhere, from the environment. */
+export function apiUrlOfEnvironment(): string | null {
+  return process.env[API_URL_VARIABLE] || null
+}
+
+/** The token for that node. The variables have the names under which a node reads its own token. */
+export function apiTokenOfEnvironment(): string | null {
+  const { FLOCKMQ_API_TOKEN: token, FLOCKMQ_API_TOKEN_FILE: file } = process.env
+  if (token && file) throw new CommandError(EXIT.usage, 'Set only one of FLOCKMQ_API_TOKEN and FLOCKMQ_API_TOKEN_FILE')
+  if (!file) return token || null
+  return resolving('FLOCKMQ_API_TOKEN_FILE', () => readSecretFile(expandHome(file, process.env)))
+}
+
+/**
+ * The configuration of the command line, the environment and the file.
+ * @param only see {@link ConfigRequest.only}
+ */
+export function loadFlags(flags: ConfigFlags, only?: readonly string[]): LoadedConfig {
+  try {
+    return loadConfig({ ...requestOf(flags), only })
+  } catch (error) {
+    if (!(error instanceof BrokerError)) throw error
+    throw new CommandError(EXIT.usage, error.message, { cause: error })
+  }
+}
+
+/** Like {@link loadFlags}, but returns the problems instead of throwing. */
+export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfig> {
+  return inspectConfig(requestOf(flags))
+}
+
+function requestOf(flags: ConfigFlags): ConfigRequest {
+  const named = process.env[CONFIG_FILE_VARIABLE]
+  return {
+    file:
+      flags.config ??
+      (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env))),
+    settings: settingsOf(flags),
+    environment: process.env,
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
+  }
+}
+
+function resolving(variable: string, resolve: () => string): string {
+  try {
+    return resolve()
+  } catch (error) {
+    if (!(error instanceof UnresolvedReference)) throw error
+    throw new CommandError(EXIT.usage, `${variable}: ${error.message}`)
+  }
+}
+
+/** The short forms after `--set`, so that they come before it. */
+function settingsOf({ set = [], data, seed = [], acceptLoss }: ConfigFlags): string[] {
+  const short = data === undefined ? [] : [`node.data=${data}`]
+  if (acceptLoss === true) short.push('store.acceptLoss=true')
+  if (seed.length > 0) short.push(`cluster.seeds=${seed.join(',')}`)
+  return [...set, ...short]
+}

@@ -1,0 +1,58 @@
+import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
+
+/** Columns as wide as their longest cell; `right`: columns of figures. */
+export function formatTable(texts: readonly string[][], right: ReadonlySet<string> = new Set()): string {
+  const rows = texts.map((cells) => cells.map(escapeText))
+  const widths = rows[0]!.map((_, column) => rows.reduce((most, cells) => Math.max(most, cells[column]!.length), 0))
+  const figures = rows[0]!.map((title) => right.has(title))
+  const lines = rows.map((cells) =>
+    cells
+      .map((cell, column) => (figures[column] ? cell.padStart(widths[column]!) : cell.padEnd(widths[column]!)))
+      .join('  '),
+  )
+  return lines.map((line) => `${line.trimEnd()}\n`).join('')
+}
+
+/** Such as `512 B`, `3.4 MiB`. */
+export function formatBytes(bytes: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
+  let value = bytes
+  let unit = 0
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024
+    unit++
+  }
+  return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
+}
+
+/** The largest two units: `3d4h`, `2m10s`, `7s`. */
+export function formatAge(ms: number): string {
+  const seconds = Math.max(0, Math.floor(ms / 1000))
+  const parts = [
+    [Math.floor(seconds / 86_400), 'd'],
+    [Math.floor(seconds / 3_600) % 24, 'h'],
+    [Math.floor(seconds / 60) % 60, 'm'],
+    [seconds % 60, 's'],
+  ] as const
+  const first = parts.findIndex(([count]) => count > 0)
+  if (first === -1) return '0s'
+  return parts
+    .slice(first, first + 2)
+    .map(([count, unit]) => `${count}${unit}`)
+    .join('')
+}
+
+/** A text on a line of its own. */
+export function formatLine(text: string): string {
+  return `${escapeText(text)}\n`
+}
+
+/** A value as JSON that is safe to print, with a line feed at its end. */
+export function formatJson(value: unknown, indent = 0): string {
+  return `${escapeJson(JSON.stringify(value, null, indent))}\n`
+}
+
+/** A payload is written unchanged to a pipe or a file, and escaped for a terminal. */
+export function formatPayload(payload: Uint8Array): Uint8Array {
+  return process.stdout.isTTY ? Buffer.from(escapeLines(Buffer.from(payload).toString())) : payload
+}

@@ -1,0 +1,74 @@
+import { isNode, isScalar, isSeq, visit } from 'yaml'
+import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
+import { parseYaml } from '../base/io/yaml-document.ts'
+import type { Path } from './keys.ts'
+
+/** A parsed configuration file. References to variables are still in its values. */
+export interface ConfigFile {
+  content: unknown
+  /** The location of a key, such as `my.yml:12`. */
+  where(path: Path): string
+  /** Whether YAML read a value as a number whose text differs from what was written, such as `1.10` or `12e3`. */
+  isRewrittenNumber(path: Path): boolean
+}
+
+const FILE_BYTES_MAX = 64 * 1024 * 1024
+const MOSQUITTO_LINE =
+  /^(listener|port|bind_address|allow_anonymous|password_file|acl_file|persistence\w*|log_dest|pid_file|include_dir|per_listener_settings|connection|cafile|certfile|keyfile)[ \t]+[^\s:=]/m
+/** Unicode noncharacters, which stand for the braces of a reference while YAML is parsed. */
+const OPEN = '\uFDD0'
+const CLOSE = '\uFDD1'
+
+/** Reads a YAML configuration file. Returns the problems instead if it cannot be read or parsed. */
+export function readConfigFile(file: string): ConfigFile | string[] {
+  let text: string
+  try {
+    text = readTextFileSync(file, FILE_BYTES_MAX)
+  } catch (error) {
+    return [`Cannot read the configuration file "${file}": ${describeFileError(error)}`]
+  }
+  if (MOSQUITTO_LINE.test(text)) {
+    return [
+      `${file}: this looks like a mosquitto configuration, and FlockMQ reads YAML; ` +
+        'conf/README.md lists the matching keys, and `flockmq config example` prints a template',
+    ]
+  }
+  const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })
+  if (problems.length > 0) return problems.map(({ line, message }) => `${file}:${line}: not valid YAML: ${message}`)
+  visit(document, {
+    Scalar: (_key, node) => {
+      const { value, source = '' } = node
+      if (typeof value === 'string') node.value = value.replaceAll(OPEN, '{').replaceAll(CLOSE, '}')
+      // A secret or name made of digits would lose leading zeros, or precision, as a number.
+      else if (typeof value === 'number' && /^\d+$/.test(source) && String(value) !== source) node.value = source
+    },
+  })
+  let content: unknown
+  try {
+    content = document.toJS()
+  } catch (error) {
+    // Aliases that grow without bound are found only here.
+    return [`${file}: not valid YAML: ${(error as Error).message}`]
+  }
+  return {
+    content,
+    where(path) {
+      const node = document.getIn(path, true)
+      return isNode(node) && node.range ? `${file}:${lineAt(node.range[0])}` : file
+    },
+    isRewrittenNumber(path) {
+      const node = document.getIn(path, true)
+      return (isSeq(node) ? node.items : [node]).some((item) => {
+        return isScalar(item) && typeof item.value === 'number' && String(item.value) !== item.source
+      })
+    },
+  }
+}
+
+/** Lets a reference stand unquoted in a flow collection, as in `seeds: [${A}, ${B}]`, where YAML reserves braces. */
+function hideBraces(text: string): string {
+  const innermost = /\$\{([^{}\n'"]*)\}/g
+  const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
+  // Two passes cover a reference in the default of another one. Deeper nesting needs quotes.
+  return hide(hide(text))
+}

@@ -1,0 +1,163 @@
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { BrokerError } from '../base/errors.ts'
+import { readConfigFile } from './config-file.ts'
+import { INPUT_ROOT } from './input-schema.ts'
+import { Layers, type Source } from './layers.ts'
+import type { Environment } from './references.ts'
+import { checkRules } from './cross-validation.ts'
+import type { Config, ListenerConfig } from './schema.ts'
+import { findWarnings } from './warnings.ts'
+
+export { exampleFile } from './example.ts'
+export { jsonSchema } from './json-schema.ts'
+export { printConfig } from './print.ts'
+export type { Config, ListenerConfig } from './schema.ts'
+export type { Source }
+
+/** What a configuration is made of. */
+export interface ConfigRequest {
+  /** Path of a YAML file; null = none. */
+  file: string | null
+  /** `a.b=c`, later ones win. */
+  settings: readonly string[]
+  environment: Environment
+  machine: Machine
+  /**
+   * For commands that only talk to a running node: the keys that they read, as prefixes. Variables and secret files of other
+   * keys need not be available to the operator, and the rules for starting a node are not checked.
+   */
+  only?: readonly string[] | undefined
+}
+
+/** What defaults depend on. */
+export interface Machine {
+  hostName: string
+  memoryBytes: number
+  /** That this process may run on. */
+  cores: number
+}
+
+export interface LoadedConfig {
+  config: Config
+  /** Source of every value, by its dotted key. */
+  origins: Map<string, Source>
+  /** Keys whose value came from a file and is never printed. */
+  hidden: ReadonlySet<string>
+  /** One line for each setting that is valid but probably not what the operator meant. */
+  warnings: string[]
+}
+
+export interface InspectedConfig extends LoadedConfig {
+  problems: string[]
+  /** False if the file could not be parsed or `node.data` is invalid: `config` then names a directory that was not meant. */
+  knowsDataDirectory: boolean
+}
+
+/** One for those who came back after the node's start, one for later storms. */
+const TLS_PROCESSES = 2
+const PREFIX = 'FLOCKMQ_'
+/** The environment's name for `--config`; no key of the configuration. */
+export const CONFIG_FILE_VARIABLE = 'FLOCKMQ_CONFIG'
+/** The same for `--api`. */
+export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
+
+/**
+ * The configuration from defaults, file, environment and `--set`, in rising precedence.
+ * Throws `CONFIG_INVALID` whose message has one line for every mistake.
+ */
+export function loadConfig(request: ConfigRequest): LoadedConfig {
+  const { problems, config, origins, hidden, warnings } = inspectConfig(request)
+  if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', problems.join('\n'))
+  return { config, origins, hidden, warnings }
+}
+
+/** Like {@link loadConfig}, but returns the problems. Keys with an invalid value keep that of the layer below. */
+export function inspectConfig(request: ConfigRequest): InspectedConfig {
+  const { environment, settings, only } = request
+  const layers = new Layers(INPUT_ROOT, environment)
+  const file = request.file === null ? null : readConfigFile(request.file)
+  if (Array.isArray(file)) layers.reject(file)
+  else if (file !== null) layers.addFile(file)
+  addEnvironment(layers, environment)
+  for (const text of settings) layers.addSetting(text)
+  const { values, origins, changed, hidden, unresolved } = layers.build()
+  const config = complete(values as unknown as Config, request.machine)
+  const problems = layers.problems()
+  for (const [key, problem] of unresolved) {
+    if (only === undefined || only.some((prefix) => key.startsWith(prefix))) problems.push(problem)
+  }
+  const moved = keepUnexpandedDirectory(config, layers.rawValue('node.data'))
+  const knowsDataDirectory = !Array.isArray(file) && !problems.some((problem) => problem.startsWith('node.data '))
+  const result = { config, origins, hidden, knowsDataDirectory }
+  if (only !== undefined) return { ...result, warnings: [], problems }
+  const isIndependent = independentOf(problems)
+  const warnings = [...layers.warnings, ...moved, ...findWarnings(config, changed).filter(isIndependent)]
+  return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
+}
+
+/**
+ * A rule that reads a section with an invalid value would report a consequence as a cause. Returns a filter that keeps only
+ * the messages that name no such section.
+ */
+function independentOf(problems: readonly string[]): (message: string) => boolean {
+  const sections = problems.map((problem) => /^\w*/.exec(problem)![0])
+  if (sections.some((section) => !Object.hasOwn(INPUT_ROOT.options, section))) return () => false
+  return (message) => !sections.some((section) => message.includes(`${section}.`))
+}
+
+/**
+ * Earlier releases expanded nothing, so they stored `~/flock` under a directory named `~`. A node that has its data in such a
+ * directory keeps using it: starting with an empty one would lose every session. Returns the warning, if any.
+ */
+function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
+  if (typeof written !== 'string' || written === node.data) return []
+  const literal = resolve(written)
+  if (!existsSync(join(literal, 'flockmq.json')) || existsSync(join(node.data, 'flockmq.json'))) return []
+  const expanded = node.data
+  node.data = literal
+  return [`node.data: using the existing data directory "${literal}"; stop the node and move it to "${expanded}"`]
+}
+
+function addEnvironment(layers: Layers, environment: Environment): void {
+  for (const [name, text] of Object.entries(environment).sort(([a], [b]) => (a < b ? -1 : 1))) {
+    if (text === undefined || !name.startsWith(PREFIX)) continue
+    if (name === CONFIG_FILE_VARIABLE || name === API_URL_VARIABLE || isServiceLink(name, text)) continue
+    layers.addVariable(name.slice(PREFIX.length), text, PREFIX)
+  }
+}
+
+/**
+ * Kubernetes puts a variable for every service of the namespace into each pod: beside a service `flockmq-api` stands
+ * `FLOCKMQ_API_PORT=tcp://10.0.0.1:8091`, which is not meant for us.
+ */
+function isServiceLink(name: string, text: string): boolean {
+  if (/_SERVICE_(HOST|PORT(_\w+)?)$/.test(name)) return true
+  return (
+    /_PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?$/.test(name) &&
+    (/_PORT_\d+_/.test(name) || /^\w+:\/\//.test(text))
+  )
+}
+
+/** A container may be smaller than what an empty broker takes: it gets this, and the kernel's verdict. */
+const PROCESS_BYTES_MIN = 256 * 1024 * 1024
+const HELD_BYTES_MIN = 64 * 1024 * 1024
+const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084, unix: 0 }
+
+/** Fills in what the default of an option depends on. */
+function complete(config: Config, machine: Machine): Config {
+  config.node.name ??= [...machine.hostName].slice(0, 64).join('')
+  for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {
+    // An IPv6 address may be written as in a URL.
+    address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
+  }
+  config.rpc.host ??= config.cluster.host
+  config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
+  config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))
+  config.mqtt.limits.tlsProcessesMax ??= machine.cores > 1 ? TLS_PROCESSES : 0
+  for (const listener of Object.values(config.mqtt.listeners)) {
+    listener.port ??= DEFAULT_PORTS[listener.type]
+    if (listener.type === 'ws' || listener.type === 'wss') listener.path ??= '/mqtt'
+  }
+  return config
+}

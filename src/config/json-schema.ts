@@ -1,0 +1,79 @@
+import type { GroupOption, OptionSpec, OptionTable, OptionUnit } from '../base/option.ts'
+import { INPUT_ROOT } from './input-schema.ts'
+import { isSecret } from './secrets.ts'
+
+/** A value with a reference, whose type is known only after expansion. */
+const REFERENCE = { type: 'string', pattern: '\\$\\{.+\\}' }
+const BOOLEAN_WORDS = ['true', 'false', 'yes', 'no', 'on', 'off', '1', '0']
+
+/** The schema as JSON Schema (draft 2020-12), for editors that complete and check YAML. */
+export function jsonSchema(): object {
+  return {
+    $schema: 'https://json-schema.org/draft/2020-12/schema',
+    title: 'FlockMQ configuration',
+    ...ofGroup(INPUT_ROOT),
+  }
+}
+
+function ofGroup(group: GroupOption): object {
+  return { description: group.sentence, ...ofTable(group.options) }
+}
+
+function ofTable(table: OptionTable): object {
+  const properties = Object.fromEntries(Object.entries(table).map(([name, spec]) => [name, ofOption(spec)]))
+  return { type: ['object', 'null'], additionalProperties: false, properties }
+}
+
+function ofOption(spec: OptionSpec): object {
+  if (spec.type === 'group') return ofGroup(spec)
+  if (spec.type === 'map') {
+    return {
+      description: spec.sentence,
+      type: ['object', 'null'],
+      default: spec.default,
+      additionalProperties: ofTable(spec.entries),
+    }
+  }
+  const common = { description: spec.sentence, default: spec.type === 'secret' ? null : spec.default }
+  switch (spec.type) {
+    case 'boolean':
+      return { ...common, anyOf: [{ type: ['boolean', 'null'] }, { enum: [0, 1] }, anyCase(BOOLEAN_WORDS), REFERENCE] }
+    case 'choice':
+      return { ...common, anyOf: [{ enum: [...spec.choices, null] }, anyCase(spec.choices), REFERENCE] }
+    case 'integer': {
+      const number = { type: ['integer', 'null'], minimum: spec.min, maximum: spec.max }
+      return { ...common, anyOf: [number, { type: 'string', pattern: unitPattern(spec.unit) }, REFERENCE] }
+    }
+    case 'list':
+      return {
+        ...common,
+        type: ['array', 'string', 'null'],
+        items: spec.choices
+          ? { anyOf: [{ enum: [...spec.choices] }, anyCase(spec.choices), REFERENCE] }
+          : { type: 'string', minLength: 1 },
+        ...(isSecret(spec) ? { writeOnly: true } : {}),
+      }
+    case 'string':
+      return {
+        ...common,
+        type: ['string', 'null'],
+        ...(spec.pattern === undefined ? { minLength: 1 } : { pattern: `${spec.pattern}|${REFERENCE.pattern}` }),
+      }
+    case 'secret':
+      return { ...common, type: ['string', 'null'], minLength: 1, writeOnly: true }
+  }
+}
+
+/** JSON Schema patterns have no flag for ignoring letter case. */
+function anyCase(words: readonly (string | number)[]): object {
+  const either = (letter: string) => `[${letter.toLowerCase()}${letter.toUpperCase()}]`
+  return { type: 'string', pattern: `^(${words.map((word) => String(word).replaceAll(/[a-z]/gi, either)).join('|')})$` }
+}
+
+function unitPattern(unit: OptionUnit | undefined): string {
+  const number = '\\d[\\d_]*(\\.\\d+)? ?'
+  if (unit === undefined) return '^\\d+$'
+  if (unit === 'percent') return `^${number}%?$`
+  if (unit === 'seconds' || unit === 'ms') return `^(\\d+|(${number}([mM][sS]|sec|min|[smhdwSMHDW]) ?)+)$`
+  return `^${number}([kKmMgGtT][iI]?)?${unit.startsWith('bytes') ? '[bB]?' : ''}${unit.endsWith('second') ? '(/s)?' : ''}$`
+}

@@ -1,0 +1,329 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
+import type { OptionScalar } from '../base/option-value.ts'
+import { withoutValue } from '../base/io/yaml-document.ts'
+import type { ConfigFile } from './config-file.ts'
+import { DOTTED, describeUnknown, ENVIRONMENT, findOption, isScalar, join, keysOf, type Path } from './keys.ts'
+import type { Environment } from './references.ts'
+import { isSecret, isSecretFile } from './secrets.ts'
+import { type ReadValue, readSecretValue, readValue } from './values.ts'
+
+/** Where a value came from; the later one of this list wins. */
+export type Source = 'default' | 'file' | 'env' | '--set'
+
+interface Origin {
+  source: Source
+  /** For messages, such as `my.yml:12`. */
+  place: string
+}
+
+interface Given extends Origin {
+  /** The key as it was written: `api.tokenFile` for an `api.token` that is read from a file. */
+  written: string
+  raw: unknown
+  /** Called only for the layer that wins, so that an overridden variable or secret file need not exist. */
+  read(): ReadValue
+}
+
+/** What {@link Layers.build} produces. Keys are dotted. */
+export interface Built {
+  values: Record<string, unknown>
+  origins: Map<string, Source>
+  /** Keys whose value differs from their default. */
+  changed: Set<string>
+  /** Keys that are not secrets, but whose value came from a file. */
+  hidden: Set<string>
+  /** Problems with variables and secret files, by key. These keys have their default. */
+  unresolved: Map<string, string>
+}
+
+/**
+ * The values that the user gave, layer over layer. Layers are added in order of precedence; every mistake is kept in
+ * {@link problems}, so that the user sees all of them at once.
+ */
+export class Layers {
+  readonly warnings: string[] = []
+  readonly #problems: string[] = []
+  /** The variable behind each "unknown key" problem of the environment. */
+  readonly #unknownVariables = new Map<string, string>()
+  /** Variables that values refer to with `${...}`. */
+  readonly #referenced = new Set<string>()
+  readonly #root: GroupOption
+  readonly #environment: Environment
+  readonly #given = new Map<string, Given>()
+  /** Names of map entries, by the map's path. */
+  readonly #entries = new Map<string, Set<string>>()
+
+  /** @param root includes the `File` key of every secret */
+  constructor(root: GroupOption, environment: Environment) {
+    this.#root = root
+    this.#environment = environment
+  }
+
+  /** A prefixed variable that a value refers to need not name a key, so it is not reported. */
+  problems(): string[] {
+    return this.#problems.filter((problem) => !this.#referenced.has(this.#unknownVariables.get(problem) ?? ''))
+  }
+
+  /** Adds the problems of a layer that could not be read. */
+  reject(problems: readonly string[]): void {
+    this.#problems.push(...problems)
+  }
+
+  /** The winning value of a key as it was written, before any expansion. */
+  rawValue(key: string): unknown {
+    return this.#given.get(key)?.raw
+  }
+
+  /** Adds what a YAML file holds. */
+  addFile(file: ConfigFile): void {
+    this.#walkGroup(this.#root, file.content, [], file)
+  }
+
+  /** Adds `a.b=c`. */
+  addSetting(text: string): void {
+    const equals = text.indexOf('=')
+    if (equals <= 0) {
+      // Only a known key is repeated: the rest may be a secret that lost its key.
+      const key = /^[\w.-]*/.exec(text)![0]
+      const shown = Object.hasOwn(this.#root.options, key.split('.')[0]!) ? ` ${key}` : ''
+      this.#problems.push(`--set${shown}: must be KEY=VALUE, such as --set api.port=8091`)
+      return
+    }
+    const key = text.slice(0, equals)
+    const words = key.split('.')
+    const found = findOption(this.#root.options, words, DOTTED, (path) => this.#names(this.#mapAt(path), path))
+    if (!found) this.#problems.push(`${withoutValue(key)} (--set): ${describeUnknown(this.#root, words)}`)
+    else this.#assign(found.path, found.spec, text.slice(equals + 1), { source: '--set', place: '--set' })
+  }
+
+  /** Adds one variable of the environment, whose name without the prefix is `name`. */
+  addVariable(name: string, text: string, prefix: string): void {
+    const words = name.split('_')
+    const found = findOption(this.#root.options, words, ENVIRONMENT, (path) => this.#names(this.#mapAt(path), path))
+    const place = `environment ${prefix}${name}`
+    if (found) {
+      // A generated secret may contain any characters, so it is a reference only if it is nothing else.
+      const isLiteral = isSecret(found.spec) && !/^\$\{[A-Za-z_]\w*(:?[-?].*|:.+)?\}$/.test(text)
+      const raw = isLiteral ? text.replaceAll('${', () => '$${') : text
+      this.#assign(found.path, found.spec, raw, { source: 'env', place })
+    } else {
+      const dotted = words.map((word) => word.toLowerCase())
+      const problem = `${join(dotted)} (${place}): ${describeUnknown(this.#root, dotted)}`
+      this.#problems.push(problem)
+      this.#unknownVariables.set(problem, prefix + name)
+    }
+  }
+
+  /** Reads the secret files and fills in the defaults. */
+  build(): Built {
+    const built: Built = {
+      values: {},
+      origins: new Map(),
+      changed: new Set(),
+      hidden: new Set(),
+      unresolved: new Map(),
+    }
+    built.values = this.#buildTable(this.#root.options, [], {}, built)
+    return built
+  }
+
+  #walkGroup(group: GroupOption, content: unknown, path: Path, file: ConfigFile): void {
+    if (content === null || content === undefined) return
+    if (!isMapping(content)) {
+      const name = path.length === 0 ? 'the file' : join(path)
+      const format = path.length === 0 || typeof content === 'string' ? ' (in YAML, as "key: value")' : ''
+      this.#problems.push(`${name} (${file.where(path)}): must hold keys: ${keysOf(group.options)}${format}`)
+      return
+    }
+    for (const [name, value] of Object.entries(content)) {
+      const own = [...path, name]
+      const spec = Object.hasOwn(group.options, name) ? group.options[name] : undefined
+      if (spec) this.#walkOption(spec, value, own, file)
+      else {
+        const shown = join([...path, withoutValue(name)])
+        this.#problems.push(`${shown} (${file.where(own)}): ${describeUnknown(this.#root, own)}`)
+      }
+    }
+  }
+
+  #walkOption(spec: OptionSpec, value: unknown, path: Path, file: ConfigFile): void {
+    if (value === null || value === undefined) return
+    if (spec.type === 'group') this.#walkGroup(spec, value, path, file)
+    else if (isScalar(spec)) {
+      const place = file.where(path)
+      if (isTextual(spec) && file.isRewrittenNumber(path)) {
+        this.warnings.push(
+          `${join(path)} (${place}): YAML reads this as a number, which changes its text; put it in quotes`,
+        )
+      }
+      this.#assign(path, spec, value, { source: 'file', place })
+    } else if (!isMapping(value)) {
+      this.#problems.push(`${join(path)} (${file.where(path)}): must hold one ${spec.entryName} a key, by its name`)
+    } else {
+      for (const [name, entry] of Object.entries(value)) {
+        const own = [...path, name]
+        if (!this.#checkName(name, own, file.where(own))) continue
+        this.#entriesOf(path).add(name)
+        this.#walkGroup({ type: 'group', sentence: '', options: spec.entries }, entry, own, file)
+      }
+    }
+  }
+
+  #assign(path: Path, spec: ScalarOption, raw: unknown, origin: Origin): void {
+    const written = join(path)
+    for (const [, name] of textsOf(raw)
+      .join()
+      .matchAll(/\$\{(\w+)/g))
+      this.#referenced.add(name!)
+    const result = readValue(spec, raw, this.#environment)
+    if (result.kind === 'absent') return
+    if (result.kind === 'invalid') {
+      this.#problems.push(`${written} (${origin.place}): ${result.problem}`)
+      return
+    }
+    for (let depth = 1; depth < path.length; depth++) {
+      const map = this.#mapAt(path.slice(0, depth))
+      if (!map) continue
+      if (!this.#checkName(path[depth]!, path, origin.place)) return
+      this.#entriesOf(path.slice(0, depth)).add(path[depth]!)
+    }
+    if (this.#looksLikeVariable(spec, raw)) {
+      this.warnings.push(`${written} (${origin.place}): $NAME is not expanded and is used literally; write \${NAME}`)
+    }
+    const target = isSecretFile(spec) ? [...path.slice(0, -1), spec.secretName] : path
+    const key = join(target)
+    const other = this.#given.get(key)
+    if (other?.source === origin.source && other.written !== written) {
+      this.#problems.push(
+        `${written} (${origin.place}): ${other.written} is set too (${other.place}); set only one of them`,
+      )
+    }
+    const read = () => {
+      if (target === path || result.kind !== 'value') return result
+      return readSecretValue(this.#specAt(target) as ScalarOption, result.value as string)
+    }
+    this.#given.set(key, { ...origin, written, raw, read })
+  }
+
+  /** `$HOME/data` or `token: $ADMIN_TOKEN`, but not `$SYS` or a password hash. */
+  #looksLikeVariable(spec: ScalarOption, raw: unknown): boolean {
+    return textsOf(raw).some((text) => {
+      const name = /^\$([A-Z_][A-Z\d_]*)(?:$|[/:])/.exec(text)?.[1]
+      return name !== undefined && (isSecret(spec) || Object.hasOwn(this.#environment, name))
+    })
+  }
+
+  #checkName(name: string, path: Path, place: string): boolean {
+    if (name.includes('${')) {
+      this.#problems.push(`${join(path)} (${place}): variables are expanded only in values, not in names`)
+      return false
+    }
+    const good = /^[^\p{Cc}/#+]{1,128}$/u.test(name) && name !== '__proto__'
+    if (!good) {
+      this.#problems.push(
+        `${join(path)} (${place}): the name ${JSON.stringify(name)} is not allowed; must be 1 to 128 characters without /, #, + and control characters`,
+      )
+    }
+    return good
+  }
+
+  #mapAt(path: Path): MapOption | null {
+    const spec = this.#specAt(path)
+    return spec?.type === 'map' ? spec : null
+  }
+
+  #specAt(path: Path): OptionSpec | null {
+    let table = this.#root.options
+    for (let depth = 0; depth < path.length; depth++) {
+      const spec = Object.hasOwn(table, path[depth]!) ? table[path[depth]!]! : null
+      if (depth === path.length - 1) return spec
+      if (spec === null || isScalar(spec)) return null
+      if (spec.type === 'map') depth++
+      table = spec.type === 'map' ? spec.entries : spec.options
+    }
+    return null
+  }
+
+  #entriesOf(path: Path): Set<string> {
+    const key = join(path)
+    let names = this.#entries.get(key)
+    if (!names) this.#entries.set(key, (names = new Set()))
+    return names
+  }
+
+  #names(map: MapOption | null, path: Path): string[] {
+    return [...new Set([...Object.keys(map?.default ?? {}), ...this.#entriesOf(path)])]
+  }
+
+  #buildTable(
+    table: OptionTable,
+    path: Path,
+    defaults: { readonly [option: string]: unknown },
+    built: Built,
+  ): Record<string, unknown> {
+    const result: Record<string, unknown> = {}
+    for (const [name, spec] of Object.entries(table)) {
+      if (isSecretFile(spec as OptionSpec)) continue
+      const own = [...path, name]
+      const given = Object.hasOwn(defaults, name) ? defaults[name] : undefined
+      if (spec.type === 'group') {
+        result[name] = this.#buildTable(spec.options, own, isMapping(given) ? given : {}, built)
+      } else if (spec.type === 'map') {
+        result[name] = this.#buildMap(spec, own, built)
+      } else {
+        const key = join(own)
+        const fallback = given ?? spec.default
+        built.origins.set(key, 'default')
+        result[name] = this.#chosen(key, built) ?? fallback
+        if (!isDeepStrictEqual(result[name], fallback)) built.changed.add(key)
+      }
+    }
+    return result
+  }
+
+  #buildMap(spec: MapOption, path: Path, built: Built): Record<string, unknown> {
+    const result: Record<string, unknown> = {}
+    for (const name of this.#names(spec, path)) {
+      const own = [...path, name]
+      if (!spec.sparse) {
+        const defaults = Object.hasOwn(spec.default, name) ? spec.default[name]! : {}
+        result[name] = this.#buildTable(spec.entries, own, defaults, built)
+        continue
+      }
+      const entry: Record<string, unknown> = {}
+      for (const option of Object.keys(spec.entries)) {
+        const value = this.#chosen(join([...own, option]), built)
+        if (value !== null) entry[option] = value
+      }
+      result[name] = entry
+    }
+    return result
+  }
+
+  /** The value of the layer that wins; null if there is none or it cannot be read. */
+  #chosen(key: string, built: Built): OptionScalar {
+    const given = this.#given.get(key)
+    if (given === undefined) return null
+    const result = given.read()
+    if (result.kind === 'value') {
+      built.origins.set(key, given.source)
+      if (result.hidden) built.hidden.add(key)
+      return result.value
+    }
+    if (result.kind !== 'absent') built.unresolved.set(key, `${given.written} (${given.place}): ${result.problem}`)
+    return null
+  }
+}
+
+function textsOf(raw: unknown): string[] {
+  return [raw].flat().filter((item) => typeof item === 'string')
+}
+
+function isTextual({ type }: ScalarOption): boolean {
+  return type === 'string' || type === 'secret' || type === 'list'
+}
+
+function isMapping(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}

@@ -1,0 +1,58 @@
+import type { OptionSpec, OptionTable, StringOption } from '../base/option.ts'
+
+export const MASK = '********'
+
+/** Query parameters that are known not to be credentials. */
+export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
+
+/** Whether its values are never printed. */
+export function isSecret(spec: OptionSpec): boolean {
+  return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
+}
+
+/** An input-only key, such as `tokenFile`. The built configuration holds only the secret that it sets. */
+interface SecretFileOption extends StringOption {
+  /** The name of the secret in the same table. */
+  readonly secretName: string
+}
+
+export function isSecretFile(spec: OptionSpec): spec is SecretFileOption {
+  return 'secretName' in spec
+}
+
+/** Adds a key `<name>File` after every secret, so that no secret can be added to the schema without one. */
+export function withSecretFiles(table: OptionTable): OptionTable {
+  const result: Record<string, OptionSpec> = {}
+  for (const [name, spec] of Object.entries(table)) {
+    if (spec.type === 'group') result[name] = { ...spec, options: withSecretFiles(spec.options) }
+    else if (spec.type === 'map') result[name] = { ...spec, entries: withSecretFiles(spec.entries) }
+    else result[name] = spec
+    if (!isSecret(spec)) continue
+    const file: SecretFileOption = {
+      type: 'string',
+      default: null,
+      path: true,
+      secretName: name,
+      sentence: `File to read \`${name}\` from at start-up${spec.type === 'list' ? ', one item per line' : ''}.`,
+    }
+    result[`${name}File`] = file
+  }
+  return result
+}
+
+/**
+ * Masks what may be a credential in a URL: the user information, query values, and path segments that look like tokens, as in
+ * Slack and Discord webhooks. Works on the text, because error messages also show URLs that cannot be parsed.
+ */
+export function maskUrl(text: string): string {
+  const [, scheme = '', rest = ''] = /^(\s*[a-z][\w+.-]*:\/+)?([\s\S]*)$/i.exec(text)!
+  if (scheme === '' && !/:.*@|\?.*=/.test(rest)) return text
+  const masked = rest
+    .replace(/^[\s\S]*@/, `${MASK}@`)
+    .replaceAll(/([?&#])(?:([^=&#]*)=)?[^&#]*/g, (parameter, separator: string, name: string | undefined) => {
+      if (name === undefined) return separator + MASK
+      return PUBLIC_PARAMETERS.has(name) ? parameter : `${separator}${name}=${MASK}`
+    })
+    .replaceAll(/(?<=\/)(?=[\w:-]*[\dA-Z])[\w:-]{20,}(?=[/?#]|$)/g, MASK)
+  return scheme + masked
+}

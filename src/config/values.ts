@@ -1,0 +1,85 @@
+import type { ScalarOption } from '../base/option.ts'
+import { type OptionScalar, parseOption } from '../base/option-value.ts'
+import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
+import { isSecret, isSecretFile, maskUrl } from './secrets.ts'
+
+export type ReadValue =
+  /** `hidden`: the value came from a file and must not be printed. */
+  | { kind: 'value'; value: OptionScalar; hidden: boolean }
+  /** An empty default, `${NAME:-}`, applied: the key counts as not given. */
+  | { kind: 'absent' }
+  /** `unresolved`: it depends on a variable or file that is not available to this process. */
+  | { kind: 'invalid' | 'unresolved'; problem: string }
+
+/** Turns what the user wrote into the value of an option: expands references, parses, then expands `~` in paths. */
+export function readValue(spec: ScalarOption, raw: unknown, environment: Environment): ReadValue {
+  try {
+    return expandAndParse(spec, raw, environment)
+  } catch (error) {
+    return unresolved(error)
+  }
+}
+
+/** Reads the secret `spec` from a file. A list has one item per line. */
+export function readSecretValue(spec: ScalarOption, path: string): ReadValue {
+  let lines: string[]
+  try {
+    lines = readSecretFile(path).split(/\s*\n\s*/)
+  } catch (error) {
+    return unresolved(error)
+  }
+  if (spec.type !== 'list' && lines.length > 1) {
+    return { kind: 'invalid', problem: `the file has ${lines.length} lines; it must hold only the secret` }
+  }
+  const parsed = parseOption(spec, spec.type === 'list' ? lines : lines[0])
+  if (parsed.ok) return { kind: 'value', value: parsed.value, hidden: true }
+  return { kind: 'invalid', problem: 'the file holds control characters; write the secret as hex or base64' }
+}
+
+function unresolved(error: unknown): ReadValue {
+  if (!(error instanceof UnresolvedReference)) throw error
+  return { kind: 'unresolved', problem: error.message }
+}
+
+function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environment): ReadValue {
+  const variables = new Set<string>()
+  let hidden = false
+  /** Returns undefined for an empty default. */
+  const expand = (item: unknown): unknown => {
+    if (typeof item !== 'string' || !item.includes('${')) return item
+    const result = expandReferences(item, environment)
+    for (const name of result.variables) variables.add(name)
+    hidden ||= result.fromFile
+    if (result.text !== '') return result.text
+    if (result.variables.length === 0) return undefined
+    if (item === raw && spec.type === 'list' && !isSecret(spec)) return ''
+    throw new UnresolvedReference(`the environment variable ${result.variables[0]} is empty`)
+  }
+  const expanded = Array.isArray(raw) ? raw.map(expand).filter((item) => item !== undefined) : expand(raw)
+  if (expanded === undefined) return { kind: 'absent' }
+  if (spec.type === 'string' && spec.path && typeof expanded === 'string' && expanded.includes('-----BEGIN')) {
+    return { kind: 'invalid', problem: 'must be the path of a file, not PEM text' }
+  }
+  const parsed = parseOption(spec, expanded)
+  if (!parsed.ok) {
+    const shown = hidden || isSecret(spec) || isSecretFile(spec) ? 'this value' : describeValue(expanded)
+    const source = variables.size === 0 ? '' : ` (from ${[...variables].join(', ')})`
+    const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
+    return { kind: 'invalid', problem: `${shown}${source} is not allowed; must be ${parsed.allowed}${cause}` }
+  }
+  return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden }
+}
+
+function withHome(spec: ScalarOption, value: OptionScalar, environment: Environment): OptionScalar {
+  if (spec.type === 'string' && spec.path) return expandHome(value as string, environment)
+  if (spec.type === 'list' && spec.path) return (value as string[]).map((item) => expandHome(item, environment))
+  return value
+}
+
+/** Mappings and text of several lines are not shown, because a wrongly indented secret may be in them. */
+function describeValue(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map((item) => (Array.isArray(item) ? 'a list' : describeValue(item)))}]`
+  if (typeof value === 'string' && /\n./.test(value)) return 'text of several lines'
+  if (typeof value === 'string') return JSON.stringify(maskUrl(value))
+  return typeof value === 'object' && value !== null ? 'a mapping' : String(value)
+}

@@ -1,0 +1,190 @@
+import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
+import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
+import type { Config, ListenerConfig } from './schema.ts'
+
+/** A random hex string of this length has 64 bits. */
+const SECRET_LENGTH_MIN = 16
+
+/** Keys, or groups of keys, that are not read under the current configuration, and why. */
+type Unused = [keys: readonly string[], reason: string]
+
+/**
+ * Finds settings that are valid but have no effect, and secrets that are too short. One line each.
+ * @param changed keys whose value differs from the default: repeating a default never causes a warning
+ */
+export function findWarnings(config: Config, changed: ReadonlySet<string>): string[] {
+  const listeners = Object.entries(config.mqtt.listeners).filter(([, { enabled }]) => enabled)
+  const servesClients = config.node.roles.includes('mqtt')
+  const unused = [
+    ...unusedOfNode(config),
+    ...unusedOfAuth(config),
+    ...unusedOfSinks(config),
+    ...(servesClients ? unusedOfListeners(config, listeners) : []),
+  ]
+  const changedKeys = [...changed]
+  const isChanged = (key: string) => changed.has(key) || changedKeys.some((other) => other.startsWith(`${key}.`))
+  return [
+    ...unused.flatMap(([keys, reason]) => keys.filter(isChanged).map((key) => `${key}: has no effect ${reason}`)),
+    ...(servesClients ? checkListeners(listeners) : []),
+    ...checkTenants(config),
+    ...checkSecretLengths(config),
+  ]
+}
+
+function under(prefix: string, ...names: string[]): string[] {
+  return names.map((name) => `${prefix}.${name}`)
+}
+
+function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unused[] {
+  const unused: Unused[] = []
+  if (!node.roles.includes('mqtt')) {
+    unused.push([under('mqtt', 'listeners', 'flapping'), 'because node.roles does not include mqtt'])
+  } else if (!mqtt.flapping.enabled) unused.push([['mqtt.flapping'], 'without mqtt.flapping.enabled: true'])
+  if (!mqtt.sys.enabled) unused.push([['mqtt.sys'], 'without mqtt.sys.enabled: true'])
+  if (metrics.influx.url === null) unused.push([['metrics.influx'], 'without metrics.influx.url'])
+  if (store.engine === 'lmdb' || store.engine === 'memory') {
+    unused.push([
+      under('store', 'cacheBytes', 'memtableBytes'),
+      `with store.engine: ${store.engine}; only RocksDB uses it`,
+    ])
+  }
+  if (store.engine === 'memory') unused.push([['store.acceptLoss'], 'with store.engine: memory'])
+  if (cluster.secret.length > 0 || rpc.tls.cert !== null) {
+    unused.push([['cluster.insecure'], 'with cluster.secret or rpc.tls: nodes must still authenticate'])
+  }
+  return unused
+}
+
+function unusedOfAuth({ plugins: { auth, authJwt, authHttp } }: Config): Unused[] {
+  const groups = {
+    none: ['plugins.authNone'],
+    file: ['plugins.authFile', 'mqtt.limits.passwordHashesMax'],
+    jwt: ['plugins.authJwt'],
+    http: ['plugins.authHttp'],
+  }
+  const current = auth === 'none' ? 'it is none, so passwords are not checked' : `it is ${auth}`
+  const unused = Object.entries(groups)
+    .filter(([name]) => name !== auth)
+    .map(([name, keys]): Unused => [keys, `without plugins.auth: ${name} (${current})`])
+  if (auth === 'jwt' && authJwt.jwks === null) {
+    unused.push([under('plugins.authJwt', 'refreshSeconds', 'staleSecondsMax'), 'without plugins.authJwt.jwks'])
+  }
+  if (auth === 'http' && authHttp.checkUrl === null) {
+    unused.push([under('plugins.authHttp', 'allowedSeconds', 'deniedSeconds'), 'without plugins.authHttp.checkUrl'])
+  }
+  if (auth === 'http' && authHttp.whenDown !== 'remember') {
+    unused.push([['plugins.authHttp.rememberSeconds'], 'without plugins.authHttp.whenDown: remember'])
+  }
+  return unused
+}
+
+function unusedOfSinks({ plugins }: Config): Unused[] {
+  const webhookOnly = ['url', 'headers', 'batchMax', 'delayMs', 'waitingMax']
+  const ignored = {
+    webhook: ['topic', 'tenant', 'perSecondMax'],
+    topic: webhookOnly,
+    log: [...webhookOnly, 'topic', 'tenant'],
+  }
+  return Object.entries(plugins.sinks).map(([name, { type }]) => {
+    return [under(`plugins.sinks.${name}`, ...ignored[type]), `on a sink of type ${type}`]
+  })
+}
+
+function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, ListenerConfig][]): Unused[] {
+  const unused: Unused[] = []
+  if (!listeners.some(([, listener]) => isSecure(listener))) {
+    unused.push([['mqtt.limits.handshakesMax'], 'without a listener of type tls or wss'])
+  }
+  for (const [name, listener] of listeners) {
+    const key = `mqtt.listeners.${name}`
+    const { type, tls, connectionsMax } = listener
+    if (!isWebSocket(listener)) unused.push([under(key, 'origins', 'trustedProxies'), `on a listener of type ${type}`])
+    if (type === 'unix') unused.push([under(key, 'host', 'port'), 'on a listener of type unix'])
+    if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
+      unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])
+    }
+    if (plugins.auth === 'jwt' || plugins.auth === 'http') {
+      unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
+    }
+    // A webhook or a module is given the certificate, and may use it.
+    const ignoresCertificate = ['none', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
+    if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
+      unused.push([
+        under(key, 'tls.ca'),
+        'without tls.requireClientCert: true; clients without a certificate are accepted',
+      ])
+    }
+  }
+  return unused
+}
+
+function isSecure({ type }: ListenerConfig): boolean {
+  return type === 'tls' || type === 'wss'
+}
+
+function isWebSocket({ type }: ListenerConfig): boolean {
+  return type === 'ws' || type === 'wss'
+}
+
+/** The name and the port of a listener do not select its type, although they often suggest one. */
+function checkListeners(listeners: [string, ListenerConfig][]): string[] {
+  if (listeners.length === 0) return ['mqtt.listeners: none is enabled, so no client can connect to this node']
+  return listeners.flatMap(([name, listener]) => {
+    const { type, port, proxyProtocol } = listener
+    const key = `mqtt.listeners.${name}`
+    const words = name
+      .replaceAll(/([a-z])([A-Z])/g, '$1 $2')
+      .toLowerCase()
+      .split(/[^a-z]+/)
+    const mentions = (...candidates: string[]) => candidates.some((word) => words.includes(word))
+    const namedTls = mentions('tls', 'mtls', 'ssl', 'mqtts', 'wss', 'https', 'secure') && !mentions('no', 'non')
+    const namedWebSocket = mentions('ws', 'wss', 'websocket', 'websockets')
+    // Behind a proxy that terminates TLS, a plain listener on the TLS port is intended.
+    const hasTlsPort = (port === 8883 || port === 8084) && proxyProtocol === 'off' && type !== 'unix'
+    if (!isSecure(listener) && (namedTls || hasTlsPort)) {
+      const plain = { tcp: 'TCP', ws: 'WebSocket', unix: 'Unix socket' }[type as 'tcp' | 'ws' | 'unix']
+      const wanted = namedWebSocket || type === 'ws' ? 'wss' : 'tls'
+      const hint = namedTls ? 'its name' : `port ${port}`
+      return [`${key}: is plain ${plain} without TLS, despite ${hint}; set type: ${wanted}, tls.cert and tls.key`]
+    }
+    if (!namedWebSocket || isWebSocket(listener)) return []
+    return [`${key}: does not accept WebSocket, despite its name; set type: ${isSecure(listener) ? 'wss' : 'ws'}`]
+  })
+}
+
+function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
+  const base = { ...defaultSettings(), ...tenants.default }
+  const effective = (own: Partial<TenantSettings>): TenantSettings => ({ ...base, ...own })
+  const unusedFor = (own: Partial<TenantSettings>) => ineffectiveSettings(effective(own), mqtt.limits)
+  const all = Object.values(tenants)
+  const warnings = Object.entries(tenants).flatMap(([tenant, own]) => {
+    // A setting under `default` has an effect as long as one tenant that inherits it uses it.
+    const isUsedByOther = (name: keyof TenantSettings) =>
+      tenant === 'default' && all.some((other) => other[name] === undefined && !unusedFor(other).has(name))
+    return [...unusedFor(own)]
+      .filter(([name]) => own[name] !== undefined && !isUsedByOther(name))
+      .map(([name, reason]) => `tenants.${tenant}.${name}: has no effect ${reason}`)
+  })
+  const tenantBytesMax = all.reduce((most, own) => Math.max(most, effective(own).packetBytesMax), base.packetBytesMax)
+  if (plugins.settings === null && mqtt.limits.packetBytesMax > tenantBytesMax) {
+    warnings.push(
+      `mqtt.limits.packetBytesMax: has no effect above the packetBytesMax of every configured tenant (${tenantBytesMax} bytes), ` +
+        'because the smaller limit applies; raise tenants.default.packetBytesMax too, unless `flockmq settings set` did',
+    )
+  }
+  return warnings
+}
+
+/** Only secrets that protect this broker are checked. Credentials for other services are chosen by those services. */
+function checkSecretLengths({ api, cluster }: Config): string[] {
+  const secrets = new Map<string, readonly (string | null)[]>([
+    ['cluster.secret', cluster.secret],
+    ['api.token', [api.token]],
+  ])
+  for (const [name, { token }] of Object.entries(api.tokens)) secrets.set(`api.tokens.${name}.token`, [token])
+  return [...secrets]
+    .filter(([, values]) => values.some((value) => value !== null && value.length < SECRET_LENGTH_MIN))
+    .map(([key]) => {
+      return `${key}: is shorter than ${SECRET_LENGTH_MIN} characters and easy to guess; generate one with \`openssl rand -hex 24\``
+    })
+}

@@ -1,0 +1,187 @@
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/logging.ts'
+import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
+import type { DropCounters } from './drop-counters.ts'
+import { EVENTS, type EventLevel, type EventType } from './catalogue.ts'
+
+export interface EventLogOptions {
+  logger: Logger
+  clock: Clock
+  /** The least important level that is written. */
+  level: EventLevel
+  /** Lines per period for one event type, reason and tenant. The rest are counted, and the count is logged at its end. */
+  linesMax: number
+  periodMs: number
+}
+
+interface Window {
+  written: number
+  suppressed: number
+}
+
+/** The lines of one event type and reason in the current period. */
+interface Cause {
+  type: EventType
+  reason: string | undefined
+  written: number
+  byTenant: Map<string, Window>
+  /** Events of tenants beyond {@link TENANTS_MAX}. */
+  suppressedOfOthers: number
+}
+
+/** Tenants tracked per cause and period. The limit is needed because a refused client can claim any tenant. */
+const TENANTS_MAX = 100
+/** After this many times `linesMax` lines for one cause, a tenant only gets its first line of the period. */
+const FULL_WINDOWS_MAX = 5
+/** Longer text is cut: a client id, user name or topic can have 65,535 bytes. */
+const TEXT_CHARACTERS_MAX = 256
+const LOGIN_FAILURES: readonly unknown[] = ['bad-credentials', 'not-authorized', 'auth-method', 'auth-aborted']
+
+const LEVELS: readonly EventLevel[] = ['debug', 'info', 'warn']
+
+/**
+ * Writes events to the log, rate limited by type, reason and tenant, so that a storm of refused clients neither fills the disk
+ * nor hides another cause or tenant. A disconnect that the broker caused is logged at `info`, any other at `debug`.
+ * It needs no event for dropped messages: it reads their counters once a period and writes a line for those that rose most.
+ * What each message causes is for listeners that ask for it: it would fill the log, and slow the messages down.
+ */
+export class EventLog implements EventPlugin {
+  readonly name = 'log'
+  /** For the event bus, which reads them when the log is added. */
+  types: readonly EventType[]
+  readonly #options: EventLogOptions
+  readonly #drops: DropCounters
+  readonly #causes = new Map<string, Cause>()
+  #level: EventLevel
+  readonly #dropsWritten = new Map<string, number>()
+  #cancel: (() => void) | null = null
+
+  constructor(options: EventLogOptions, drops: DropCounters) {
+    this.#options = options
+    this.#drops = drops
+    this.#level = options.level
+    this.types = typesFrom(options.level)
+  }
+
+  /** Writes events from that level on; it is to be added to the event bus again. */
+  choose(level: EventLevel): void {
+    this.#level = level
+    this.types = typesFrom(level)
+  }
+
+  start(): void {
+    this.#cancel = this.#options.clock.after(this.#options.periodMs, () => {
+      this.#endPeriod()
+      this.start()
+    })
+  }
+
+  stop(): Promise<void> {
+    this.#cancel?.()
+    this.#cancel = null
+    this.#endPeriod()
+    return Promise.resolve()
+  }
+
+  report(event: BrokerEvent): void {
+    const { type, clientId, reasonCode } = event
+    const level = isBrokerDisconnect(event) ? 'info' : EVENTS[type].level
+    if (LEVELS.indexOf(level) < LEVELS.indexOf(this.#level)) return
+    const tenant = shortened(event.tenant || String(event.detail.claimedTenant ?? ''))
+    if (!this.#admits(type, event.detail.reason as string | undefined, tenant)) return
+    const fields: Record<string, unknown> = { event: type, tenant, clientId: shortened(clientId), reasonCode }
+    for (const [name, value] of Object.entries(event.detail)) {
+      if (name === 'claimedTenant') continue
+      // `message` is the broker's own text, and has a limit of its own.
+      fields[name] = typeof value === 'string' && name !== 'message' ? shortened(value) : value
+    }
+    this.#options.logger[level](fields, messageOf(event))
+  }
+
+  /** Counts an event. Returns false if its line is suppressed. */
+  #admits(type: EventType, reason: string | undefined, tenant: string): boolean {
+    const { linesMax } = this.#options
+    const key = `${type} ${reason}`
+    let cause = this.#causes.get(key)
+    if (cause === undefined) {
+      cause = { type, reason, written: 0, byTenant: new Map(), suppressedOfOthers: 0 }
+      this.#causes.set(key, cause)
+    }
+    let window = cause.byTenant.get(tenant)
+    if (window === undefined) {
+      if (cause.byTenant.size >= TENANTS_MAX) {
+        cause.suppressedOfOthers++
+        return false
+      }
+      window = { written: 0, suppressed: 0 }
+      cause.byTenant.set(tenant, window)
+    } else if (window.written >= linesMax || cause.written >= linesMax * FULL_WINDOWS_MAX) {
+      window.suppressed++
+      return false
+    }
+    window.written++
+    cause.written++
+    return true
+  }
+
+  #endPeriod(): void {
+    const { logger } = this.#options
+    const message = 'Similar log lines were suppressed'
+    for (const { type: event, reason, byTenant, suppressedOfOthers } of this.#causes.values()) {
+      const cause = reason === undefined ? { event } : { event, reason }
+      for (const [tenant, { suppressed }] of byTenant) {
+        if (suppressed > 0) logger.info({ ...cause, tenant, count: suppressed }, message)
+      }
+      if (suppressedOfOthers > 0) logger.info({ ...cause, count: suppressedOfOthers }, message)
+    }
+    this.#causes.clear()
+    this.#writeDrops()
+  }
+
+  /** Of thousands of tenants that lose something, those with most have a line. */
+  #writeDrops(): void {
+    const { logger, linesMax } = this.#options
+    const risen: { tenant: string; reason: string; count: number }[] = []
+    this.#drops.forEach((tenant, reason, total) => {
+      const key = `${reason}\0${tenant}`
+      const count = total - (this.#dropsWritten.get(key) ?? 0)
+      this.#dropsWritten.set(key, total)
+      if (count > 0) risen.push({ tenant, reason, count })
+    })
+    risen.sort((a, b) => b.count - a.count)
+    for (const each of risen.slice(0, linesMax))
+      logger.warn({ event: 'message.dropped', ...each }, 'Messages were dropped')
+    const rest = risen.slice(linesMax).reduce((sum, { count }) => sum + count, 0)
+    if (rest === 0) return
+    logger.warn(
+      { event: 'message.dropped', count: rest },
+      'More messages were dropped: /metrics has them by tenant and reason',
+    )
+  }
+}
+
+function isBrokerDisconnect({ type, detail }: BrokerEvent): boolean {
+  return type === 'client.disconnected' && detail.initiator === 'broker'
+}
+
+function messageOf(event: BrokerEvent): string {
+  const { type, detail } = event
+  if (isBrokerDisconnect(event)) return 'Client disconnected by the broker'
+  if (type !== 'client.refused') return EVENTS[type].sentence
+  if (LOGIN_FAILURES.includes(detail.reason)) return 'Authentication failed'
+  return detail.initiator === 'broker' ? 'Connection refused' : 'Connection closed before CONNACK'
+}
+
+function shortened(text: string): string {
+  return text.length > TEXT_CHARACTERS_MAX ? `${text.slice(0, TEXT_CHARACTERS_MAX)}...` : text
+}
+
+function typesFrom(level: EventLevel): EventType[] {
+  const least = LEVELS.indexOf(level)
+  const types = Object.keys(EVENTS) as EventType[]
+  return types.filter((type) => {
+    if (type === 'message.dropped' || 'perMessage' in EVENTS[type]) return false
+    // The level of a disconnect depends on its initiator.
+    return type === 'client.disconnected' || LEVELS.indexOf(EVENTS[type].level) >= least
+  })
+}

@@ -1,0 +1,23 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { HttpEnvironment } from '../../base/io/http-client.ts'
+import { LogSink } from './log.ts'
+import type { SinkOptions } from './options.ts'
+import { TopicSink } from './topic.ts'
+import { WebhookSink } from './webhook.ts'
+
+export type Sink = WebhookSink | TopicSink | LogSink
+
+/** The sinks of the configuration, by their names there. */
+export function makeSinks(
+  configured: { readonly [name: string]: SinkOptions },
+  clock: Clock,
+  logger: Logger,
+  http?: HttpEnvironment,
+): Sink[] {
+  return Object.entries(configured).map(([name, options]) => {
+    if (options.type === 'webhook') return new WebhookSink(name, options, clock, logger, http)
+    if (options.type === 'topic') return new TopicSink(name, options, clock)
+    return new LogSink(name, options, clock, logger)
+  })
+}

@@ -1,0 +1,44 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
+import { EVENTS } from '../catalogue.ts'
+import { RateBound, SinkCounts } from './metrics.ts'
+import { EventFilter } from './filter.ts'
+import type { SinkOptions } from './options.ts'
+
+/** Writes every event that fits to the log, where `EventLog` writes a few of each type. */
+export class LogSink implements EventPlugin, MetricSource {
+  readonly name: string
+  readonly types: EventPlugin['types']
+  readonly #clock: Clock
+  readonly #logger: Logger
+  readonly #filter: EventFilter
+  readonly #rate: RateBound
+  readonly #counts = new SinkCounts()
+
+  constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger) {
+    this.name = name
+    this.#clock = clock
+    this.#logger = logger
+    this.#filter = new EventFilter(options)
+    this.#rate = new RateBound(options.perSecondMax)
+    this.types = this.#filter.types
+  }
+
+  report(event: BrokerEvent): void {
+    if (!this.#filter.accepts(event)) return
+    if (!this.#rate.allows(this.#clock.monotonic())) {
+      this.#counts.lost++
+      return
+    }
+    this.#counts.taken++
+    const { type, tenant, clientId, reasonCode, detail } = event
+    const fields = { sink: this.name, event: type, tenant, clientId, reasonCode, ...detail }
+    this.#logger.info(fields, EVENTS[type].sentence)
+  }
+
+  collect(sink: MetricSink): void {
+    this.#counts.collect(sink, this.name)
+  }
+}

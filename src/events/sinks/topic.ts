@@ -1,0 +1,74 @@
+import type { Clock } from '../../base/clock.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { topicMatches } from '../../base/topic.ts'
+import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
+import { RateBound, SinkCounts } from './metrics.ts'
+import { EventFilter } from './filter.ts'
+import type { SinkOptions } from './options.ts'
+
+/**
+ * Publishes events as messages of QoS 0: `client.connected` to `$events/client/connected`, as JSON.
+ *
+ * Nothing that its own messages cause is published, or each would cause the next: what happens while one is handed on, what
+ * names one of its topics, and losses that name none.
+ */
+export class TopicSink implements EventPlugin, MetricSource {
+  readonly name: string
+  readonly types: EventPlugin['types']
+  readonly #options: SinkOptions
+  readonly #clock: Clock
+  readonly #filter: EventFilter
+  readonly #rate: RateBound
+  readonly #counts = new SinkCounts()
+  #broker: BrokerAccess | null = null
+  #publishing = false
+
+  constructor(name: string, options: SinkOptions, clock: Clock) {
+    this.name = name
+    this.#options = options
+    this.#clock = clock
+    this.#filter = new EventFilter(options)
+    this.#rate = new RateBound(options.perSecondMax)
+    this.types = this.#filter.types
+  }
+
+  /** The broker takes messages; events before are lost. */
+  serve(broker: BrokerAccess): void {
+    this.#broker = broker
+  }
+
+  report(event: BrokerEvent): void {
+    if (this.#publishing || this.#isOwn(event) || !this.#filter.accepts(event)) return
+    if (this.#broker === null || !this.#rate.allows(this.#clock.monotonic())) {
+      this.#counts.lost++
+      return
+    }
+    const tenant = (this.#options.tenant ?? event.tenant) as TenantId
+    // A client that was refused belongs to nobody yet.
+    if (tenant === '') return
+    const topic = `${this.#options.topic}/${event.type.replaceAll('.', '/')}`
+    this.#publishing = true
+    this.#broker.publish(tenant, topic, Buffer.from(JSON.stringify(event))).then(
+      () => this.#counts.taken++,
+      () => this.#counts.lost++,
+    )
+    this.#publishing = false
+  }
+
+  /** Whether a tenant's clients read there what this sink tells them. */
+  speaksAt(tenant: TenantId, topic: string): boolean {
+    const told = this.#options.tenant === null ? this.#filter.concerns(tenant) : this.#options.tenant === tenant
+    return told && topicMatches(`${this.#options.topic}/#`, topic)
+  }
+
+  collect(sink: MetricSink): void {
+    this.#counts.collect(sink, this.name)
+  }
+
+  #isOwn({ type, detail }: BrokerEvent): boolean {
+    const { topic } = detail
+    if (topic === undefined || topic === '') return type === 'message.dropped'
+    return String(topic).startsWith(`${this.#options.topic}/`)
+  }
+}

@@ -1,0 +1,424 @@
+/**
+ * Pushes one session's queue to its owner.
+ *
+ * Hot path: an entry that was just applied on this node goes to the sink as the object that the coprocessor made,
+ * without being read from storage; acknowledgements are numbers in an array until the next trim, which takes them all
+ * (bench: `persistent`, online).
+ */
+import { Fifo } from '../../base/fifo.ts'
+import { type Message, remainingExpirySeconds } from '../../base/message.ts'
+import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from '../contract.ts'
+import { conflict } from '../errors.ts'
+import type { FeedHost } from './scheduler.ts'
+import { HeldQos0 } from '../held-qos0.ts'
+import type { News } from './remote/codec.ts'
+import type { WatchingFeed } from './remote/watch-client.ts'
+import type { Answer, Response, TrimCommand } from '../store/command.ts'
+import { decodeEntry, packetIdOf, passingEntry, RELEASED_VALUE, SEQUENCES_MAX } from '../store/queue-entry-codec.ts'
+import { lookaheadOf } from '../store/session.ts'
+
+export type Grown = Extract<News, { type: 'grown' }>
+
+/** Entries of one read. */
+const PAGE_ENTRIES = 256
+const PAGE_BYTES = 1024 * 1024
+/** Entries that arrived while there was no credit, kept so that they need not be read. */
+const AHEAD_ENTRIES = 1_024
+/** Entries that another node may push beyond those that were sent. */
+const PUSHED_ENTRIES = 512
+
+export class QueueFeed implements Feed, WatchingFeed {
+  readonly owner: Owner
+  readonly key: Uint8Array
+  readonly name: string
+  readonly watchedAs = ''
+  remote = false
+  readonly #host: FeedHost
+  readonly #options: FeedOptions
+  readonly #sink: FeedSink
+  #state: 'opening' | 'open' | 'closed' = 'opening'
+  #lookahead = 1
+  #queuesQos0 = false
+  /** The next sequence to be pushed, and the last one known to be there. */
+  #next = 1
+  #tail = 0
+  /** As committed: see `Tally`. */
+  #window = 0
+  /** How far ahead the window was opened last: little at first, since most sessions that come are sent little. */
+  #width = 0
+  #floor = 1
+  #sentUpTo = 0
+  readonly #ahead = new Fifo<Grown>()
+  #reading = false
+  /** What was said last to who pushes from elsewhere. */
+  #allowed = 0
+  /** Bytes of the entries pushed and not acknowledged, by sequence, rising. */
+  readonly #outstanding = new Map<number, number>()
+  #outstandingBytes = 0
+  #acknowledged: number[] = []
+  #acknowledgedBytes = 0
+  #trim: TrimCommand | null = null
+  #trimFailed = false
+  #trims = 0
+  /** Number of the last trim that is committed. */
+  trimmed = 0
+  #batch: FeedEntry[] = []
+  /** Null while no QoS 0 message waits for an entry. */
+  #held: HeldQos0 | null = null
+
+  constructor(host: FeedHost, key: Uint8Array, name: string, owner: Owner, options: FeedOptions, sink: FeedSink) {
+    this.#host = host
+    this.key = key
+    this.name = name
+    this.owner = owner
+    this.#options = options
+    this.#sink = sink
+  }
+
+  /** True where a QoS 0 message may pass what is stored: none of its kind waits before it. */
+  get passes(): boolean {
+    return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
+  }
+
+  get isOpen(): boolean {
+    return this.#state === 'open'
+  }
+
+  /** Number of the trim with which all is trimmed that is acknowledged by now. */
+  get nextTrim(): number {
+    return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
+  }
+
+  open(): void {
+    this.#host.listen(this)
+  }
+
+  /**
+   * Also where effects may have been missed: asks what is there. `here`: of the replica that tells of them, which may not
+   * have come to the attach yet.
+   */
+  heard(here = !this.remote): void {
+    if (this.#state === 'closed') return
+    this.#allowed = 0
+    const { incarnation, connection } = this.owner
+    this.#host.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
+      (answer) => (answer === 'conflict' && here ? this.heard(false) : this.#opened(answer)),
+      (error: unknown) => this.#host.retry(this, () => this.heard(), error),
+    )
+  }
+
+  acknowledge(sequence: number): void {
+    const bytes = this.#outstanding.get(sequence)
+    if (bytes === undefined) return
+    this.#outstanding.delete(sequence)
+    this.#outstandingBytes -= bytes
+    this.#noteDone(sequence, bytes)
+    if (this.#state === 'open') this.#host.wake(this)
+  }
+
+  received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
+    const { incarnation, connection } = this.owner
+    const command = { type: 'received', key: this.key, incarnation, connection, sequence } as const
+    this.#host.ranges.mutateWith(this.key, command, (error, response) => {
+      if (error === null && response === 'conflict') {
+        this.lost('taken-over')
+        return done(conflict(this.owner))
+      }
+      // The client said it once: without an answer it waits for ever.
+      if (error !== null && this.#state !== 'closed') {
+        return this.#host.retry(this, () => this.received(sequence, packetId, done), error)
+      }
+      const bytes = error === null ? this.#outstanding.get(sequence) : undefined
+      if (bytes !== undefined) {
+        this.#outstanding.set(sequence, RELEASED_VALUE.length)
+        this.#outstandingBytes += RELEASED_VALUE.length - bytes
+      }
+      done(error)
+    })
+  }
+
+  close(): void {
+    if (this.#state === 'closed') return
+    this.#end()
+    // The trim under way, if there is one, is applied first: both go by the same key.
+    if (this.#acknowledged.length > 0) this.#sendTrim()
+  }
+
+  lost(reason: Parameters<FeedSink['lost']>[0]): void {
+    if (this.#state === 'closed') return
+    this.#end()
+    this.#sink.lost(reason)
+  }
+
+  /** An entry was applied here. */
+  grown(effect: Grown): void {
+    const { sequence } = effect.entry
+    if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
+    this.#tail = sequence
+    // Where one finds no room it is read later, also from between others.
+    if (this.#ahead.length < AHEAD_ENTRIES && this.#host.reserve(effect.bytes)) this.#ahead.push(effect)
+  }
+
+  /** Entries up to here were applied elsewhere, and are not pushed. */
+  tailIs(sequence: number, incarnation: number | undefined): void {
+    if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
+  }
+
+  /** A QoS 0 message that is kept nowhere. It follows the entry `after`, and every entry that this feed knows of. */
+  pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
+    const entry = passingEntry(message, target)
+    const last = Math.max(after, this.#tail)
+    if (this.#state === 'open' && this.#held === null && last < this.#next) this.#batch.push(entry)
+    else (this.#held ??= new HeldQos0(this.#options.bytesMax)).add(entry, last)
+    this.#host.wake(this)
+  }
+
+  /** Pushes what may be pushed. Never from inside a call of the owner. */
+  run(): void {
+    if (this.#state === 'opening') {
+      // Only messages above the memory limit leave before the feed is open.
+      this.#release(-1)
+      return this.#deliver()
+    }
+    if (this.#state !== 'open') return
+    this.#pump()
+    // QoS 0 does not wait for a client that has used up its credit, unless the queue may hold earlier QoS 0 messages.
+    this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
+    this.#deliver()
+    if (this.remote) this.#allow()
+  }
+
+  /** The lazy part: every 100 ms where there is something. */
+  tick(): void {
+    if (this.#trimFailed) {
+      this.#trimFailed = false
+      this.#submit(this.#trim!)
+    } else if (this.#acknowledged.length > 0) this.#trimNow()
+  }
+
+  /** What comes late may be of the session before this one, which had the same sequences. Older builds do not say. */
+  #isOwn(incarnation: number | undefined): boolean {
+    return incarnation === undefined || incarnation === this.owner.incarnation
+  }
+
+  /** Of what another node pushes no more comes than is taken soon. */
+  #allow(): void {
+    const upTo = this.#next - 1 + PUSHED_ENTRIES
+    if (upTo - this.#allowed < PUSHED_ENTRIES / 2) return
+    this.#allowed = upTo
+    this.#host.allow(this, upTo)
+  }
+
+  #opened(answer: Answer): void {
+    if (this.#state === 'closed') return
+    if (answer === null || typeof answer === 'string' || !('type' in answer) || answer.type !== 'feed') {
+      return this.lost('taken-over')
+    }
+    this.#tail = Math.max(this.#tail, answer.tail)
+    if (this.#state === 'open') return this.run()
+    this.#state = 'open'
+    this.#next = this.#floor = answer.head
+    this.#window = answer.window
+    this.#width = answer.window - answer.head + 1
+    this.#sentUpTo = answer.sentUpTo
+    this.#queuesQos0 = answer.queueQos0
+    // A replica that was behind told of them as if they were new: what became of them since, only the queue knows.
+    this.#forget(answer.sentUpTo)
+    this.#lookahead = lookaheadOf(answer.messagesMax, this.#options.credit)
+    this.run()
+  }
+
+  #pump(): void {
+    while (this.#next <= this.#tail && !this.#reading && this.#hasCredit()) {
+      if (this.#next > this.#window) {
+        this.#trimNow()
+        break
+      }
+      const first = this.#ahead.peek()
+      if (first === undefined || first.entry.sequence > this.#next) {
+        this.#reading = true
+        const source = this.#host.ranges.leader(this.key)
+        this.#host.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
+        break
+      }
+      this.#ahead.shift()
+      this.#host.release(first.bytes)
+      if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
+    }
+    // Well ahead of need, so that pushing never waits for it.
+    const left = this.#window - this.#next + 1
+    const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
+    if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
+  }
+
+  #hasCredit(): boolean {
+    const { credit, bytesMax } = this.#options
+    if (this.#outstanding.size >= credit || this.#next - this.#floor > SEQUENCES_MAX) return false
+    return this.#outstandingBytes < bytesMax || this.#outstanding.size === 0
+  }
+
+  #release(pushedUpTo: number): void {
+    if (this.#held === null) return
+    this.#held.release(pushedUpTo, this.#batch)
+    if (this.#held.length === 0) this.#held = null
+  }
+
+  #push(entry: FeedEntry, bytes: number): void {
+    const { sequence, message } = entry
+    this.#release(sequence - 1)
+    this.#next = sequence + 1
+    // Who had a standing one queued waits for it: the owner hears of it, and does not send it.
+    const skips = sequence > this.#sentUpTo && !entry.standing
+    if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
+      this.#host.expired(this.owner, 1)
+      return this.#noteDone(sequence, bytes)
+    }
+    this.#batch.push(entry)
+    if (entry.qos === 0) return this.#noteDone(sequence, bytes)
+    this.#outstanding.set(sequence, bytes)
+    this.#outstandingBytes += bytes
+  }
+
+  #isExpired(message: Message): boolean {
+    return remainingExpirySeconds(message, this.#host.nowMs()) === 0
+  }
+
+  #noteDone(sequence: number, bytes: number): void {
+    this.#acknowledged.push(sequence)
+    this.#acknowledgedBytes += bytes
+    this.#host.tickLater(this)
+  }
+
+  #deliver(): void {
+    if (this.#batch.length === 0) return
+    const batch = this.#batch
+    this.#batch = []
+    this.#sink.entries(batch)
+  }
+
+  /** By the credit that there is when its turn has come. */
+  #read(done: () => void): number {
+    if (this.#state !== 'open') return 0
+    const first = this.#ahead.peek()
+    const last = first === undefined ? this.#tail : first.entry.sequence - 1
+    const { credit, bytesMax } = this.#options
+    const query = {
+      type: 'entries',
+      key: this.key,
+      incarnation: this.owner.incarnation,
+      from: this.#next,
+      to: Math.min(last, this.#window, this.#floor + SEQUENCES_MAX),
+      limit: Math.min(PAGE_ENTRIES, credit - this.#outstanding.size),
+      bytesMax: Math.min(PAGE_BYTES, bytesMax - this.#outstandingBytes),
+    } as const
+    this.#host.ranges
+      .query(this.key, query)
+      .finally(done)
+      .then(
+        (answer) => this.#gotPage(answer),
+        (error: unknown) => {
+          this.#reading = false
+          this.#host.retry(this, () => this.run(), error)
+        },
+      )
+    return Math.min(query.limit, query.to - query.from + 1)
+  }
+
+  #gotPage(answer: Answer): void {
+    this.#reading = false
+    if (this.#state !== 'open' || answer === null || typeof answer === 'string') return
+    if (!('type' in answer) || answer.type !== 'entries') return
+    for (let i = 0; i < answer.sequences.length; i++) {
+      const sequence = answer.sequences[i]!
+      const value = answer.values[i]!
+      const entry = decodeEntry(sequence, packetIdOf(sequence), sequence <= this.#sentUpTo, value)
+      if (entry.qos === 0) entry.packetId = 0
+      this.#push(entry, value.length)
+    }
+    this.#next = Math.max(this.#next, answer.examined + 1)
+    this.run()
+  }
+
+  #trimNow(): void {
+    if (this.#trim === null) this.#sendTrim()
+  }
+
+  #sendTrim(): void {
+    const { incarnation, connection } = this.owner
+    const acknowledged = this.#acknowledged
+    const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
+    // At the end one may be under way: should it come to nothing, what it takes is still in the queue.
+    const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
+    const command: TrimCommand = {
+      type: 'trim',
+      key: this.key,
+      incarnation,
+      connection,
+      number: ++this.#trims,
+      ranges: toRanges(acknowledged),
+      messages: acknowledged.length,
+      bytes: this.#acknowledgedBytes,
+      floor,
+      window: Math.max(this.#window, this.#next - 1 + this.#lookahead),
+    }
+    this.#acknowledged = []
+    this.#acknowledgedBytes = 0
+    this.#submit(command)
+  }
+
+  #submit(command: TrimCommand): void {
+    this.#trim = command
+    this.#host.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(command, error, response))
+  }
+
+  #trimmed(command: TrimCommand, error: Error | null, response: Response | null): void {
+    if (this.#trim !== command) return
+    if (error !== null && this.#state !== 'closed') {
+      this.#trimFailed = true
+      return this.#host.tickLater(this)
+    }
+    this.#trim = null
+    this.trimmed = command.number
+    if (this.#state === 'closed') return
+    if (response === 'conflict') return this.lost('taken-over')
+    if (typeof response === 'object' && response?.type === 'trimmed') {
+      if (response.droppedTo > this.#window) this.#forget(response.droppedTo)
+      this.#width = this.#lookahead
+      this.#window = command.window
+      this.#floor = command.floor
+    }
+    if (this.#acknowledged.length > 0) this.#host.tickLater(this)
+    this.run()
+  }
+
+  #end(): void {
+    this.#state = 'closed'
+    this.#batch = []
+    if (this.#held !== null) this.#host.undelivered(this.owner, this.#held.length)
+    this.#held = null
+    this.#forget(Number.POSITIVE_INFINITY)
+    this.#host.closed(this)
+  }
+
+  /** Entries up to here may be gone, or others by now: those kept in memory are read again where they are needed. */
+  #forget(upTo: number): void {
+    for (let first = this.#ahead.peek(); first !== undefined && first.entry.sequence <= upTo; ) {
+      this.#host.release(first.bytes)
+      this.#ahead.shift()
+      first = this.#ahead.peek()
+    }
+  }
+}
+
+/** Sequences as pairs of first and last. Sorts `sequences`. */
+export function toRanges(sequences: number[]): number[] {
+  const ranges: number[] = []
+  let sorted = true
+  for (let i = 1; i < sequences.length && sorted; i++) sorted = sequences[i - 1]! < sequences[i]!
+  if (!sorted) sequences.sort((a, b) => a - b)
+  for (const sequence of sequences) {
+    if (ranges.length > 0 && ranges[ranges.length - 1] === sequence - 1) ranges[ranges.length - 1] = sequence
+    else ranges.push(sequence, sequence)
+  }
+  return ranges
+}

@@ -1,0 +1,249 @@
+import type { HealthReason } from '../../base/health.ts'
+import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import { hasMajority, isCutOff } from './quorum-check.ts'
+
+/** One node, as the local node sees it. */
+export interface NodeView {
+  id: string
+  name: string
+  /** Gossip reaches it. Its RPC links may still be down. */
+  up: boolean
+  /** It has the `mqtt` role. */
+  servesClients: boolean
+  draining: boolean
+  /** It cannot take clients whatever the state of the others: it is loading routes, or its store has failed. */
+  blocked: boolean
+  /** Its disk is nearly full or hangs, so it rejects writes that need space. */
+  diskFull: boolean
+  /** Nodes that are up and that it cannot connect to. */
+  failedLinks: ReadonlySet<string>
+  /** Ranges whose replica on this node has halted. */
+  halted: ReadonlySet<string>
+}
+
+export interface RangeState {
+  descriptor: RangeDescriptor
+  /** The node that advertises itself as the leader, if any. */
+  leader: string | null
+  /** It has had no leader for longer than an election takes. */
+  stuck: boolean
+}
+
+export interface ClusterView {
+  self: string
+  /** The nodes that gossip knows, including this one. A node that is missing here counts as down. */
+  nodes: ReadonlyMap<string, NodeView>
+  /** The nodes that are registered in the meta range. */
+  members: readonly string[]
+  ranges: readonly RangeState[]
+  /** Services with keys that belong to no known range. */
+  gaps: readonly ServiceName[]
+}
+
+export interface FailureTolerance {
+  /** How many more nodes may fail, whichever they are, before a range loses its quorum. */
+  nodeFailures: number
+  /** The ranges with the least margin (at most 10). */
+  limitedBy: string[]
+  /** How many ranges have no quorum now. A service with unknown ranges counts as one. */
+  rangesWithoutQuorum: number
+}
+
+/** Maximum ranges or nodes that one report lists by name. */
+const LISTED_MAX = 10
+
+/** How well a node can use a range. The sum over all data ranges ranks the nodes. */
+const ACCESS = { none: 0, rejectsGrowth: 1, full: 2 } as const
+
+interface RatedRange extends RangeState {
+  voters: string[]
+  /** The leader if it has a quorum. Otherwise the voters that could win an election. */
+  leaders: NodeView[]
+}
+
+/**
+ * Works out which ranges each node can use. It is pure. All nodes that gossip with each other rank the same view in the
+ * same way, so at least one of them finds no better node.
+ */
+export class Availability {
+  readonly #view: ClusterView
+  readonly #self: NodeView
+  readonly #ranges: RatedRange[]
+  /** The ranges that clients depend on: all but the meta range. */
+  readonly #dataRanges: RatedRange[]
+
+  constructor(view: ClusterView) {
+    this.#view = view
+    this.#self = view.nodes.get(view.self)!
+    this.#ranges = view.ranges.map((range) => this.#rate(range))
+    this.#dataRanges = this.#ranges.filter(({ descriptor }) => descriptor.service !== 'cluster')
+  }
+
+  /** Says why clients would do better on another node. Returns null if they would not. */
+  betterElsewhere(): string | null {
+    const own = this.#score(this.#self)
+    if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
+    const better = [...this.#view.nodes.values()].filter((node) => this.#isAlternative(node) && this.#score(node) > own)
+    if (better.length > 0) return `Other nodes serve clients better: ${this.#list(better.map(({ id }) => id))}`
+    if (!this.#isMinority()) return null
+    return `This node is in a minority: it cannot reach ${this.#list(this.#down())}`
+  }
+
+  /** Lists the links and ranges that this node cannot use. */
+  problems(): HealthReason[] {
+    const reasons: HealthReason[] = []
+    const cut = [...this.#view.nodes.values()].filter((node) => node.up && !isConnected(this.#self, node))
+    if (cut.length > 0) {
+      const names = this.#list(cut.map(({ id }) => id))
+      const message = `RPC links with ${names} are down while gossip works: check the RPC port and the rpc.tls certificates`
+      reasons.push({ part: 'rpc', message })
+    }
+    const ranges = this.#ranges.flatMap((range) => {
+      const message = this.#problemOf(range)
+      return message === null ? [] : [{ part: `range ${range.descriptor.id}`, message }]
+    })
+    reasons.push(...ranges.slice(0, LISTED_MAX))
+    if (ranges.length > LISTED_MAX) {
+      const message = `${ranges.length - LISTED_MAX} more ranges are unavailable: \`flockmq ranges\` lists them`
+      reasons.push({ part: 'ranges', message })
+    }
+    for (const service of this.#view.gaps) {
+      const down = this.#down()
+      const suffix = down.length === 0 ? '' : ` (down: ${this.#list(down)})`
+      reasons.push({ part: 'ranges', message: `A range of the ${service} service has no reachable replica${suffix}` })
+    }
+    return reasons
+  }
+
+  hasQuorum(service: ServiceName): boolean {
+    if (this.#view.gaps.includes(service)) return false
+    return this.#ranges.every(({ descriptor, leaders }) => descriptor.service !== service || leaders.length > 0)
+  }
+
+  tolerance(): FailureTolerance {
+    const margins = this.#ranges.map((range) => ({ id: range.descriptor.id, margin: this.#margin(range, new Set()) }))
+    const { gaps } = this.#view
+    const least = margins.reduce((min, { margin }) => Math.min(min, margin), gaps.length > 0 ? -1 : Infinity)
+    const limiting = margins.filter(({ margin }) => margin === least).map(({ id }) => id)
+    return {
+      nodeFailures: Math.max(0, least),
+      limitedBy: limiting.sort().slice(0, LISTED_MAX),
+      rangesWithoutQuorum: margins.filter(({ margin }) => margin < 0).length + gaps.length,
+    }
+  }
+
+  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
+  rangesNeedingSelf(): string[] {
+    const { nodes, self } = this.#view
+    const stopped = new Set([self, ...[...nodes.values()].filter(({ draining }) => draining).map(({ id }) => id)])
+    const needing = this.#ranges.filter((range) => range.voters.includes(self) && this.#margin(range, stopped) < 0)
+    return needing
+      .map(({ descriptor }) => descriptor.id)
+      .sort()
+      .slice(0, LISTED_MAX)
+  }
+
+  #rate(range: RangeState): RatedRange {
+    const { descriptor, leader } = range
+    const voters = descriptor.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
+    const working = this.#working(descriptor.id, voters)
+    const canLead = (node: NodeView) => working.filter((other) => isConnected(node, other)).length >= quorumOf(voters)
+    const current = working.find(({ id }) => id === leader)
+    const leaders = current !== undefined && canLead(current) ? [current] : working.filter(canLead)
+    return { ...range, voters, leaders }
+  }
+
+  #working(range: string, voters: readonly string[]): NodeView[] {
+    return voters.flatMap((id) => {
+      const node = this.#view.nodes.get(id)
+      return node?.up === true && !node.halted.has(range) ? [node] : []
+    })
+  }
+
+  /** Returns how many voters the range has beyond its quorum once `stopped` are gone, or -1 if it has no quorum. */
+  #margin({ descriptor, voters, leaders }: RatedRange, stopped: ReadonlySet<string>): number {
+    const working = this.#working(descriptor.id, voters).filter(({ id }) => !stopped.has(id))
+    const followers = leaders.map((leader) => working.filter((node) => isConnected(leader, node)).length)
+    return Math.max(-1, Math.max(0, ...followers) - quorumOf(voters))
+  }
+
+  #access(node: NodeView, { descriptor, leaders }: RatedRange): number {
+    // Publishes are matched against the local replica of the routes. Every other range is used through its leader.
+    if (descriptor.service === 'dist' && node.halted.has(descriptor.id)) return ACCESS.none
+    const reached = leaders.filter((leader) => isConnected(node, leader))
+    if (reached.length === 0) return ACCESS.none
+    return node.diskFull || reached.every(({ diskFull }) => diskFull) ? ACCESS.rejectsGrowth : ACCESS.full
+  }
+
+  #score(node: NodeView): number {
+    return this.#dataRanges.reduce((sum, range) => sum + this.#access(node, range), 0)
+  }
+
+  #isAlternative(node: NodeView): boolean {
+    return node.up && !node.draining && !node.blocked && (node.servesClients || !this.#self.servesClients)
+  }
+
+  /**
+   * Nodes that gossip does not reach may have crashed, or may be serving clients beyond a partition. A node cannot tell
+   * which, so the side that has the majority stays ready and any other side that lacks a range gives way.
+   */
+  #isMinority(): boolean {
+    const { nodes, members, gaps } = this.#view
+    const lacksRange = gaps.length > 0 || this.#dataRanges.some(({ leaders }) => leaders.length === 0)
+    if (!lacksRange || this.#down().every((id) => nodes.get(id)?.servesClients === false)) return false
+    const side = new Set([...nodes.values()].filter(({ up }) => up).map(({ id }) => id))
+    const meta = this.#ranges.find(({ descriptor }) => descriptor.service === 'cluster')
+    if (meta !== undefined && hasMajority(meta.descriptor, side)) return false
+    const data = this.#dataRanges.map(({ descriptor }) => descriptor)
+    return members.filter((id) => side.has(id)).length <= members.length / 2 || isCutOff(data, side)
+  }
+
+  #down(): string[] {
+    const { nodes, members } = this.#view
+    const all = new Set([...nodes.keys(), ...members, ...this.#ranges.flatMap(({ voters }) => voters)])
+    return [...all].filter((id) => nodes.get(id)?.up !== true)
+  }
+
+  #problemOf({ descriptor: { id }, voters, leader, leaders, stuck }: RatedRange): string | null {
+    if (leaders.some((node) => isConnected(this.#self, node))) {
+      return stuck ? `Range ${id} has no leader (voters: ${this.#list(voters)})` : null
+    }
+    if (leaders.some((node) => node.id === leader)) {
+      return `Range ${id} is unavailable on this node: no RPC link with its leader ${this.#list([leader!])}`
+    }
+    const faults = new Map<string, string[]>()
+    let reachable = 0
+    for (const voter of voters) {
+      const fault = this.#faultOf(id, voter)
+      if (fault === null) reachable++
+      else faults.set(fault, [...(faults.get(fault) ?? []), voter])
+    }
+    if (reachable >= quorumOf(voters)) {
+      return `Range ${id} has no quorum: its voters cannot reach each other (${this.#list(voters)})`
+    }
+    const details = Array.from(faults, ([fault, ids]) => `${fault}: ${this.#list(ids)}`).join('; ')
+    return `Range ${id} has no quorum: ${reachable} of ${voters.length} voters reachable (${details})`
+  }
+
+  #faultOf(range: string, voter: string): string | null {
+    const node = this.#view.nodes.get(voter)
+    if (node?.up !== true) return 'down'
+    if (node.halted.has(range)) return 'halted'
+    return isConnected(this.#self, node) ? null : 'no RPC link'
+  }
+
+  #list(ids: readonly string[]): string {
+    const names = ids.map((id) => this.#view.nodes.get(id)?.name ?? id).sort()
+    const rest = names.length > LISTED_MAX ? ` and ${names.length - LISTED_MAX} more` : ''
+    return names.slice(0, LISTED_MAX).join(', ') + rest
+  }
+}
+
+/** Each node dials its own links, and Raft and the leases need both directions. */
+function isConnected(a: NodeView, b: NodeView): boolean {
+  return !a.failedLinks.has(b.id) && !b.failedLinks.has(a.id)
+}
+
+function quorumOf(voters: readonly string[]): number {
+  return Math.floor(voters.length / 2) + 1
+}

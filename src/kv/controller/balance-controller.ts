@@ -1,0 +1,355 @@
+import { unreachable } from '../../base/assert.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { HostId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { HostRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
+import {
+  type Action,
+  balance,
+  type Landscape,
+  type Proposal,
+  type RangeView,
+  type Rules,
+  type StoreView,
+} from '../balance/index.ts'
+import type { MetaState } from '../meta/index.ts'
+import type { RangeDescriptor } from '../range/coprocessor.ts'
+import type { RangeStats } from '../store/health/metrics.ts'
+import type { Store } from '../store/store.ts'
+import type { Leaderless } from './catalog.ts'
+import { Forgotten } from './unknown-stores.ts'
+import type { RangeTiding, StoreTiding } from './store-report-codec.ts'
+import type { Tidings } from './store-reports.ts'
+
+export interface KeeperOptions {
+  store: Store
+  underlay: UnderlayPort & { stateAgeMs(host: HostId): number | null }
+  tidings: Tidings
+  clock: Clock
+  log: Logger
+  /** Lives, and nothing is exchanged with it. */
+  isApart(host: HostId): boolean
+  /** The link that carries Raft to it is open. */
+  isLinked(host: HostId): boolean
+  leaderless(): Leaderless
+  rules(): Rules
+  meta(): MetaState
+  zoneOf(host: HostRecord): string
+  rolesOf(host: HostRecord): readonly string[]
+  /** Bytes, and where the middle lies. */
+  sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
+  storeTiding(): StoreTiding
+}
+
+const ROUND_MS = 1_000
+/** After an action, or news of others: the next step need not wait for the round. */
+const SOON_MS = 100
+/** A change that is not done by then is no longer waited for: the next round sees what has become of it. */
+const ACTION_MS_MAX = 30_000
+/** Between two looks at how far a drain is. */
+const DRAIN_LOOK_MS = 20
+
+interface Load {
+  commands: number
+  queries: number
+  atMs: number
+  writeLoad: number
+  queryLoad: number
+}
+
+/** A mean over about so long. */
+const LOAD_MS = 5_000
+
+/**
+ * Looks after the ranges that this store leads, once a second: tells of them, and carries out this store's part of what
+ * the balancers plan.
+ */
+export class Keeper {
+  readonly #options: KeeperOptions
+  readonly #loads = new Map<string, Load>()
+  /** Ranges with an action under way, and since when. */
+  readonly #acting = new Map<string, number>()
+  readonly #forgotten = new Forgotten()
+  #draining = false
+  #stopTimer: (() => void) | null = null
+  #nextMs = 0
+  readonly #unwatch: () => void
+  #stopped = false
+
+  constructor(options: KeeperOptions) {
+    this.#options = options
+    this.#unwatch = options.tidings.watch(() => this.#soon())
+  }
+
+  start(): void {
+    this.#round()
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#unwatch()
+    this.#stopTimer?.()
+  }
+
+  /** This store gives its leaders away, and gets none. */
+  get draining(): boolean {
+    return this.#draining
+  }
+
+  /** Ranges that this store leads and another one could. */
+  get leadersToGive(): number {
+    return this.#toGive().length
+  }
+
+  /** Balancers may give this store leaders again. */
+  endDrain(): void {
+    this.#draining = false
+    this.#tell()
+  }
+
+  /** Gives this store's leaders to others, as far as there are any; resolves when none is left, or after `msMax`. */
+  drain(msMax: number): Promise<void> {
+    const { clock } = this.#options
+    const untilMs = clock.monotonic() + msMax
+    this.#draining = true
+    this.#tell()
+    const asked = new Set<string>()
+    return new Promise((resolve) => {
+      const look = (): void => {
+        const left = this.#toGive()
+        if (left.length === 0 || clock.monotonic() >= untilMs) return resolve()
+        for (const range of left) {
+          if (asked.has(range.descriptor.id)) continue
+          asked.add(range.descriptor.id)
+          const again = () => asked.delete(range.descriptor.id)
+          this.#options.store.transfer(range.descriptor.id, heirOf(range)!).then(again, again)
+        }
+        clock.after(DRAIN_LOOK_MS, look)
+      }
+      look()
+    })
+  }
+
+  /** An operator changes the range: the balancers leave it alone, for a while. */
+  hold(range: string): void {
+    this.#acting.set(range, this.#options.clock.monotonic())
+  }
+
+  /** What balancers are shown. `self`: null for a dry run. */
+  landscape(self: string | null): Landscape {
+    const { underlay, tidings, clock } = this.#options
+    const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
+      { record: underlay.self, state: 'alive', ageMs: 0 },
+      ...underlay.members().map((host) => ({
+        ...{ record: host, state: host.state },
+        ageMs: underlay.stateAgeMs(host.id) ?? 0,
+      })),
+    ]
+    const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
+    const known = new Set<string>(hosts.map(({ record }) => record.id))
+    const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
+    const ranges: RangeView[] = tidings.ranges().map((heard) => ({
+      ...heard,
+      leaderStore: live.has(heard.leader) ? heard.leader : null,
+      busy: heard.busy || this.#acting.has(heard.descriptor.id),
+    }))
+    const leaderless = this.#options.leaderless()
+    ranges.push(...leaderless.ranges.map(leaderlessView))
+    const descriptors = ranges.map(({ descriptor }) => descriptor)
+    for (const [id, forMs] of this.#forgotten.look(this.#named(descriptors), known, clock.monotonic()))
+      stores.push(this.#forgottenView(id, forMs, descriptors))
+    return { self, stores, ranges, gaps: leaderless.gaps }
+  }
+
+  #toGive(): RangeStats[] {
+    return this.#led().filter((range) => heirOf(range) !== null)
+  }
+
+  /**
+   * A replica behind a broken link counts as not heard, seconds before Raft and gossip say so: a range that is handed to a
+   * node that has just died takes no writes for an election timeout.
+   */
+  #led(): RangeStats[] {
+    const { store, isLinked } = this.#options
+    const led = store.ranges().filter(({ leads }) => leads)
+    return led.map((range) => {
+      const lag = Object.entries(range.lag).map(([host, entries]) => [host, isLinked(host as HostId) ? entries : null])
+      return { ...range, lag: Object.fromEntries(lag) }
+    })
+  }
+
+  #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
+    const { tidings, underlay, zoneOf, rolesOf, storeTiding, meta, isApart } = this.#options
+    const alive = state === 'alive' || state === 'suspect'
+    const told = record.id === underlay.self.id ? storeTiding() : tidings.store(record.id)
+    return {
+      id: record.id,
+      zone: zoneOf(record),
+      alive,
+      deadForMs: alive ? 0 : ageMs,
+      decommissioning: meta().members.get(record.id)?.leaving ?? false,
+      draining: record.id === underlay.self.id ? this.#draining : isApart(record.id) || (told?.draining ?? false),
+      roles: rolesOf(record),
+      // Who has not told yet gets nothing yet.
+      freeBytes: told?.freeBytes ?? 0,
+      diskBytes: told?.diskBytes ?? 0,
+      full: told?.full ?? false,
+    }
+  }
+
+  /** Stores that hold replicas, or that are to be written off when they hold none. */
+  #named(ranges: readonly RangeDescriptor[]): string[] {
+    const { meta } = this.#options
+    const named = ranges.flatMap(({ replicas }) => replicas.map(({ store }) => store))
+    for (const { host, leaving } of meta().members.values()) if (leaving) named.push(host)
+    return named
+  }
+
+  #forgottenView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
+    const decommissioning = this.#options.meta().members.get(id as HostId)?.leaving ?? false
+    const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
+    // What it held it had the role for.
+    const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
+    return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
+  }
+
+  #round(): void {
+    if (this.#stopped) return
+    this.#tell()
+    this.#act()
+    this.#stopTimer?.()
+    this.#nextMs = this.#options.clock.monotonic() + ROUND_MS
+    this.#stopTimer = this.#options.clock.after(ROUND_MS, () => this.#round())
+  }
+
+  #soon(): void {
+    const { clock } = this.#options
+    if (this.#stopped || clock.monotonic() + SOON_MS >= this.#nextMs) return
+    this.#stopTimer?.()
+    this.#nextMs = clock.monotonic() + SOON_MS
+    this.#stopTimer = clock.after(SOON_MS, () => this.#round())
+  }
+
+  #tell(): void {
+    const { tidings, storeTiding } = this.#options
+    tidings.tellStore({ ...storeTiding(), draining: this.#draining })
+    const led = this.#led()
+    const ids = new Set(led.map(({ descriptor }) => descriptor.id))
+    for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
+    tidings.tell(led.map((range) => this.#tidingOf(range)))
+  }
+
+  #tidingOf(range: RangeStats): RangeTiding {
+    const { writeLoad, queryLoad } = this.#loadOf(range)
+    const { bytes, middle } = this.#options.sizeOf(range)
+    const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
+    return {
+      ...{ descriptor: range.descriptor, term: range.term, sizeBytes: bytes, middleKey: middle },
+      ...{ writeLoad, queryLoad, splitHint: range.splitHint, busy: range.joint, lag: Object.fromEntries(lag) },
+    }
+  }
+
+  #loadOf({ descriptor, taken }: RangeStats): Load {
+    const atMs = this.#options.clock.monotonic()
+    const before = this.#loads.get(descriptor.id)
+    const load: Load = { ...taken, atMs, writeLoad: 0, queryLoad: 0 }
+    if (before !== undefined && atMs > before.atMs) {
+      const seconds = (atMs - before.atMs) / 1_000
+      const weight = Math.min(1, (atMs - before.atMs) / LOAD_MS)
+      const mean = (last: number, now: number) => last + (now - last) * weight
+      load.writeLoad = mean(before.writeLoad, (taken.commands - before.commands) / seconds)
+      load.queryLoad = mean(before.queryLoad, (taken.queries - before.queries) / seconds)
+    } else if (before !== undefined) return before
+    this.#loads.set(descriptor.id, load)
+    return load
+  }
+
+  #act(): void {
+    const { clock, rules, underlay, log } = this.#options
+    const nowMs = clock.monotonic()
+    for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
+    let plan: Proposal[]
+    try {
+      plan = balance(this.landscape(underlay.self.id), clock.now(), rules())
+    } catch (error) {
+      log.error({ err: error }, 'The balancers cannot plan')
+      return
+    }
+    for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#carryOut(proposal)
+  }
+
+  #carryOut(proposal: Proposal): void {
+    const { store, log, clock } = this.#options
+    const { range, balancer, reason, action } = proposal
+    const current = store.ranges().find(({ descriptor }) => descriptor.id === range)
+    if (current === undefined || !current.leads || !isEpoch(current, proposal)) return
+    const sinceMs = clock.monotonic()
+    this.#acting.set(range, sinceMs)
+    log.info({ range, balancer, action: action.type, hosts: hostsOf(action) }, `Range "${range}": ${reason}`)
+    const done = () => {
+      if (this.#acting.get(range) === sinceMs) this.#acting.delete(range)
+      this.#soon()
+    }
+    perform(store, proposal).then(done, (error: unknown) => {
+      const why = error instanceof Error ? error.message : error
+      log.info({ range, balancer, reason: why }, `Range "${range}" did not follow a balancer: it is asked again`)
+      done()
+    })
+  }
+}
+
+function leaderlessView(descriptor: RangeDescriptor): RangeView {
+  return {
+    descriptor,
+    leaderStore: null,
+    sizeBytes: 0,
+    writeLoad: 0,
+    queryLoad: 0,
+    splitHint: null,
+    middleKey: null,
+    lag: {},
+    busy: false,
+    changedForMs: 0,
+    ledForMs: 0,
+  }
+}
+
+/** The voter that lacks least; null: there is none that is heard. */
+function heirOf({ descriptor, lag, leads }: RangeStats): string | null {
+  if (!leads) return null
+  let heir: string | null = null
+  for (const { store, role } of descriptor.replicas) {
+    const entries = lag[store]
+    if (role !== 'voter' || entries === undefined || entries === null) continue
+    if (heir === null || entries < lag[heir]!) heir = store
+  }
+  return heir
+}
+
+function isEpoch({ descriptor }: RangeStats, { epoch }: Proposal): boolean {
+  return descriptor.epoch.version === epoch.version && descriptor.epoch.confVersion === epoch.confVersion
+}
+
+function perform(store: Store, { range, service, action }: Proposal): Promise<void> {
+  switch (action.type) {
+    case 'change':
+      return store.change(
+        range,
+        action.changes.map(({ store: to, to: role }) => ({ store: to, role })),
+      )
+    case 'transfer':
+      return store.transfer(range, action.to)
+    case 'split':
+      return store.split(service, action.key)
+    case 'merge':
+      return store.merge(range, action.right)
+    default:
+      return unreachable(action)
+  }
+}
+
+/** Whom it is about. */
+function hostsOf(action: Action): HostId[] {
+  if (action.type === 'transfer') return [action.to as HostId]
+  return action.type === 'change' ? action.changes.map(({ store }) => store as HostId) : []
+}

@@ -1,0 +1,157 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Keys } from '../../cluster/overlay/index.ts'
+import { compareBytes } from '../engine/bytes.ts'
+import type { Bounds } from '../engine/engine.ts'
+import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
+
+export interface CatalogOptions {
+  keys: Pick<Keys, 'set' | 'delete' | 'entries'>
+  services: readonly ServiceName[]
+  /** The ranges that a live leader advertises. Returns the same array until one of them changes. */
+  advertised(service: ServiceName): readonly RangeDescriptor[]
+  /** The replicas in this node's store. */
+  local(): RangeDescriptor[]
+  clock: Clock
+}
+
+/** The part of the key space for which no leader is known. */
+export interface Leaderless {
+  /** The newest known descriptor of each range. It may be out of date. */
+  ranges: RangeDescriptor[]
+  /** Services with keys that belong to no known range, because all replicas of that range are down. */
+  gaps: ServiceName[]
+}
+
+/** Overlay key prefix. Nodes that do not know it ignore it. */
+const LEADERLESS = 'leaderless/'
+/** A range that lacks a leader for longer than this is not in an ordinary election. */
+const ELECTION_MS = 3_000
+/** Maximum ranges that one node advertises as leaderless. The others show up as gaps. */
+const ADVERTISED_MAX = 256
+
+/**
+ * Tracks the ranges that have no leader. Only leaders advertise their ranges, so a range that loses its quorum disappears
+ * from gossip. The catalog detects this as a hole in the key space, and fills the hole from the last advertisement, from
+ * local replicas, and from what the surviving replicas on other nodes report.
+ */
+export class RangeCatalog {
+  readonly #options: CatalogOptions
+  readonly #services = new Map<ServiceName, Coverage>()
+  /** When each range was first seen without a leader, in monotonic ms. */
+  #sinceMs = new Map<string, number>()
+  /** The epoch that this node has advertised for each leaderless range. */
+  readonly #published = new Map<string, string>()
+
+  constructor(options: CatalogOptions) {
+    this.#options = options
+  }
+
+  leaderless(): Leaderless {
+    const result: Leaderless = { ranges: [], gaps: [] }
+    let replicas: RangeDescriptor[] | null = null
+    for (const service of this.#options.services) {
+      const coverage = this.#coverage(service)
+      let { holes } = coverage
+      if (holes.length === 0) continue
+      replicas ??= [...this.#options.local(), ...this.#reported()]
+      const taken = new Set(coverage.advertised.map(({ id }) => id))
+      const candidates = [...coverage.lastSeen.values(), ...replicas.filter((range) => range.service === service)]
+      for (const range of candidates.sort(newestFirst)) {
+        if (taken.has(range.id) || !holes.some((hole) => overlaps(hole, range))) continue
+        taken.add(range.id)
+        holes = subtract(holes, range)
+        result.ranges.push(range)
+      }
+      if (holes.length > 0) result.gaps.push(service)
+    }
+    return result
+  }
+
+  /** Whether the range has been without a leader for longer than an election takes. */
+  isStuck(range: string): boolean {
+    const sinceMs = this.#sinceMs.get(range)
+    return sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= ELECTION_MS
+  }
+
+  /** Advertises the local replicas of stuck ranges. Call it periodically. */
+  tick(): void {
+    const { keys, local, clock } = this.#options
+    const nowMs = clock.monotonic()
+    this.#sinceMs = new Map(this.leaderless().ranges.map(({ id }) => [id, this.#sinceMs.get(id) ?? nowMs]))
+    const stuck = this.#sinceMs.size === 0 ? [] : local().filter(({ id }) => this.isStuck(id))
+    const wanted = new Map(stuck.slice(0, ADVERTISED_MAX).map((range) => [range.id, range]))
+    for (const id of this.#published.keys()) {
+      if (wanted.has(id)) continue
+      this.#published.delete(id)
+      keys.delete(LEADERLESS + id)
+    }
+    for (const [id, range] of wanted) {
+      const epoch = `${range.epoch.version}/${range.epoch.confVersion}`
+      if (this.#published.get(id) === epoch) continue
+      this.#published.set(id, epoch)
+      // Learners are left out: there may be one on every node, and they do not count towards a quorum.
+      const replicas = range.replicas.filter(({ role }) => role === 'voter')
+      keys.set(LEADERLESS + id, encodeDescriptor({ ...range, replicas }))
+    }
+  }
+
+  #coverage(service: ServiceName): Coverage {
+    const advertised = this.#options.advertised(service)
+    const before = this.#services.get(service)
+    if (before?.advertised === advertised) return before
+    const holes = advertised.toSorted(byStart).reduce(subtract, [{ start: undefined, end: undefined }])
+    const lastSeen = new Map(holes.length === 0 ? [] : before?.lastSeen)
+    for (const range of advertised) lastSeen.set(range.id, range)
+    const coverage = { advertised, holes, lastSeen }
+    this.#services.set(service, coverage)
+    return coverage
+  }
+
+  #reported(): RangeDescriptor[] {
+    return this.#options.keys.entries(LEADERLESS).flatMap(({ value }) => {
+      try {
+        return [decodeDescriptor(value)]
+      } catch {
+        // A format of a later release. The range shows up as a gap instead.
+        return []
+      }
+    })
+  }
+}
+
+interface Coverage {
+  advertised: readonly RangeDescriptor[]
+  /** The keys that no advertised range covers. */
+  holes: Bounds[]
+  /** Every range advertised since the key space was last covered completely. */
+  lastSeen: Map<string, RangeDescriptor>
+}
+
+function newestFirst({ epoch: a }: RangeDescriptor, { epoch: b }: RangeDescriptor): number {
+  return b.version - a.version || b.confVersion - a.confVersion
+}
+
+const FIRST_KEY = new Uint8Array(0)
+
+function byStart(a: Bounds, b: Bounds): number {
+  return compareBytes(a.start ?? FIRST_KEY, b.start ?? FIRST_KEY)
+}
+
+function isNonEmpty({ start, end }: Bounds): boolean {
+  return end === undefined || compareBytes(start ?? FIRST_KEY, end) < 0
+}
+
+function overlaps(a: Bounds, b: Bounds): boolean {
+  return isNonEmpty({ start: a.start, end: b.end }) && isNonEmpty({ start: b.start, end: a.end })
+}
+
+function subtract(holes: Bounds[], range: Bounds): Bounds[] {
+  return holes.flatMap((hole) => {
+    if (!overlaps(hole, range)) return [hole]
+    const rest: Bounds[] = []
+    if (range.start !== undefined) rest.push({ start: hole.start, end: range.start })
+    if (range.end !== undefined) rest.push({ start: range.end, end: hole.end })
+    return rest.filter(isNonEmpty)
+  })
+}

@@ -1,0 +1,232 @@
+import type { Clock } from '../../base/clock.ts'
+import { type Health, type HealthReason, healthFrom } from '../../base/health.ts'
+import type { HostId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Keys } from '../../cluster/overlay/index.ts'
+import type { HostRecord, HostView, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { MetaState } from '../meta/index.ts'
+import type { Store } from '../store/store.ts'
+import type { Peers } from '../../rpc/index.ts'
+import { identityOf, livingHosts } from '../../cluster/member-metadata.ts'
+import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { Availability, type FailureTolerance, type NodeView, type RangeState } from './availability.ts'
+import type { RangeCatalog } from './catalog.ts'
+import { decodeReport, encodeReport, NO_FAULTS, type NodeReport } from './node-report.ts'
+import type { Tidings } from './store-reports.ts'
+
+export interface ReadinessOptions {
+  underlay: Pick<UnderlayPort, 'self' | 'members'>
+  keys: Pick<Keys, 'set' | 'delete' | 'get'>
+  peers: Pick<Peers, 'linkState' | 'clocks'>
+  store: Pick<Store, 'health' | 'ranges'>
+  tidings: Pick<Tidings, 'ranges' | 'store'>
+  catalog: RangeCatalog
+  meta(): MetaState
+  clock: Clock
+  log: Logger
+}
+
+/** Overlay key of a node's report. */
+const REPORT = 'health'
+const TICK_MS = 500
+/** A link that is down for longer has failed. A restart or a single broken connection takes less. */
+const LINK_DOWN_MS = 2_000
+/**
+ * Another node must be better for this long before this one fails its probe. A fault that hits all nodes, such as a shared
+ * disk filling up, takes a moment to show in all reports.
+ */
+const GOSSIP_DELAY_MS = 3_000
+/** The links that clients depend on. The third kind carries only bulk transfers. */
+const LINK_KINDS = ['raft', 'deliveries'] as const
+
+/**
+ * Decides whether a load balancer should send clients to this node, and gossips the faults that other nodes need for the
+ * same decision. An impaired node stays ready, and reports itself as degraded, unless another node would serve better.
+ */
+export class Readiness implements MetricSource {
+  readonly #options: ReadinessOptions
+  readonly #checks: (() => HealthReason[])[] = []
+  /** When the link to each live node was first seen down, in monotonic ms. */
+  #linkDownSinceMs = new Map<HostId, number>()
+  #worseSinceMs: number | null = null
+  /** True until the node has been ready once. A starting node has no clients to keep, so it gets no grace period. */
+  #starting = true
+  #published = encodeReport(NO_FAULTS)
+  #loggedState = 'ready'
+  #stopTimer = () => {}
+
+  constructor(options: ReadinessOptions) {
+    this.#options = options
+  }
+
+  /** Adds a local condition. The node is not ready while `check` returns a reason. */
+  require(check: () => HealthReason[]): void {
+    this.#checks.push(check)
+  }
+
+  start(): void {
+    this.#options.catalog.tick()
+    this.#checkLinks()
+    this.#publish()
+    this.#logChange(this.health())
+    this.#stopTimer = this.#options.clock.after(TICK_MS, () => this.start())
+  }
+
+  stop(): void {
+    this.#stopTimer()
+  }
+
+  health(): Health {
+    const { store, meta, catalog } = this.#options
+    const blocking = this.#blocking()
+    if (meta().cluster === null && catalog.leaderless().gaps.includes('cluster')) {
+      const message = "Waiting for the cluster's metadata from another node"
+      return healthFrom(false, [{ part: 'cluster', message }, ...blocking])
+    }
+    const availability = this.#availability()
+    const impairing = [...store.health().filter((reason) => !isStoreFailure(reason)), ...availability.problems()]
+    const living = livingHosts(this.#options.underlay).map(identityOf)
+    for (const service of STATEFUL_ROLES) {
+      if (living.some(({ roles }) => roles.includes(service))) continue
+      // A new cluster's ranges wait on the founder until a node with the role joins. Such a cluster is still being set up.
+      const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
+      reasons.push({ part: service, message: `No node that lives has "${service}" among its node.roles: start one` })
+    }
+    const elsewhere = this.#lasting(availability.betterElsewhere())
+    if (elsewhere !== null) blocking.push({ part: 'node', message: elsewhere })
+    if (blocking.length === 0) this.#starting = false
+    return healthFrom(blocking.length === 0, [...blocking, ...impairing])
+  }
+
+  tolerance(): FailureTolerance {
+    return this.#availability().tolerance()
+  }
+
+  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
+  rangesNeedingSelf(): string[] {
+    return this.#availability().rangesNeedingSelf()
+  }
+
+  collect(sink: MetricSink): void {
+    const { nodeFailures, rangesWithoutQuorum } = this.tolerance()
+    const toleratedHelp = 'Nodes that may fail before a range loses its quorum, as this node sees it'
+    sink.gauge('flockmq_cluster_tolerated_node_failures', toleratedHelp, nodeFailures)
+    sink.gauge(
+      'flockmq_cluster_ranges_without_quorum',
+      'Ranges without a quorum, as this node sees it',
+      rangesWithoutQuorum,
+    )
+  }
+
+  #blocking(): HealthReason[] {
+    return [...this.#options.store.health().filter(isStoreFailure), ...this.#checks.flatMap((check) => check())]
+  }
+
+  /** Returns `reason` once there has been one for the whole grace period. */
+  #lasting(reason: string | null): string | null {
+    if (reason === null) {
+      this.#worseSinceMs = null
+      return null
+    }
+    const nowMs = this.#options.clock.monotonic()
+    this.#worseSinceMs ??= nowMs
+    return this.#starting || nowMs - this.#worseSinceMs >= GOSSIP_DELAY_MS ? reason : null
+  }
+
+  #availability(): Availability {
+    const { underlay, tidings, catalog, meta } = this.#options
+    const { members, gone } = meta()
+    const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
+    const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
+    const { ranges: leaderless, gaps } = catalog.leaderless()
+    const ranges: RangeState[] = [
+      ...tidings.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
+      ...leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) })),
+    ]
+    return new Availability({
+      self: underlay.self.id,
+      nodes: new Map(nodes.map((node) => [node.id, node])),
+      members: [...members.keys()],
+      ranges,
+      gaps,
+    })
+  }
+
+  #ownView(others: readonly HostRecord[]): NodeView {
+    const { underlay, peers, store } = this.#options
+    const view = this.#viewOf(underlay.self, true, this.#report())
+    view.diskFull = store.health().some(({ part }) => part === 'disk')
+    // A starting node has to show that its links work at all.
+    const isOpen = ({ id }: HostRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
+    if (this.#starting && !others.some(isOpen)) view.failedLinks = new Set(others.map(({ id }) => id))
+    return view
+  }
+
+  #peerView(host: HostView): NodeView {
+    // A suspect whose links still work will probably refute the suspicion.
+    const up = host.state === 'alive' || (host.state === 'suspect' && !this.#isLinkDown(host.id))
+    return this.#viewOf(host, up, decodeReport(this.#options.keys.get(host.id, REPORT)))
+  }
+
+  #viewOf(host: HostRecord, up: boolean, report: NodeReport): NodeView {
+    const { name, roles } = identityOf(host)
+    const store = this.#options.tidings.store(host.id)
+    return {
+      id: host.id,
+      name,
+      up,
+      servesClients: roles.includes('mqtt'),
+      draining: store?.draining ?? false,
+      blocked: report.blocked,
+      diskFull: store?.full ?? false,
+      failedLinks: new Set(report.failedLinks),
+      halted: new Set(report.halted),
+    }
+  }
+
+  #isLinkDown(host: HostId): boolean {
+    return LINK_KINDS.some((kind) => !['open', 'idle'].includes(this.#options.peers.linkState(host, kind)))
+  }
+
+  #checkLinks(): void {
+    const { underlay, clock } = this.#options
+    const nowMs = clock.monotonic()
+    const down = underlay.members().filter(({ id, state }) => state === 'alive' && this.#isLinkDown(id))
+    this.#linkDownSinceMs = new Map(down.map(({ id }) => [id, this.#linkDownSinceMs.get(id) ?? nowMs]))
+  }
+
+  #report(): NodeReport {
+    const { store, peers, clock } = this.#options
+    const nowMs = clock.monotonic()
+    const failed = [...this.#linkDownSinceMs].filter(([, sinceMs]) => nowMs - sinceMs >= LINK_DOWN_MS)
+    const halted = store.health().length === 0 ? [] : store.ranges().filter((range) => range.halted !== null)
+    return {
+      blocked: this.#blocking().length > 0,
+      failedLinks: [...new Set([...failed.map(([id]) => id), ...peers.clocks.apart.keys()])],
+      halted: halted.map(({ descriptor }) => descriptor.id),
+    }
+  }
+
+  #publish(): void {
+    const { keys } = this.#options
+    const report = encodeReport(this.#report())
+    if (report === this.#published) return
+    this.#published = report
+    if (report === encodeReport(NO_FAULTS)) keys.delete(REPORT)
+    else keys.set(REPORT, Buffer.from(report))
+  }
+
+  #logChange({ ready, degraded, reasons }: Health): void {
+    const state = degraded ? 'degraded' : ready ? 'ready' : 'not ready'
+    if (this.#starting || state === this.#loggedState) return
+    this.#loggedState = state
+    const { log } = this.#options
+    if (state === 'ready') log.info({}, 'Node is ready again')
+    else log.warn({ reasons: reasons.map(({ message }) => message).join('; ') }, `Node is ${state}`)
+  }
+}
+
+function isStoreFailure({ part }: HealthReason): boolean {
+  return part === 'store'
+}

@@ -1,0 +1,547 @@
+import { wallClock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Message, QoS } from '../../base/message.ts'
+import type { InboxSubscription, Owner } from '../../inbox/index.ts'
+import type { AuthRequest, AuthResult, ExtendedAuthResult, SubscribeDecision } from '../../plugin/index.ts'
+import {
+  type Connect,
+  type DecodeError,
+  encodeWithin,
+  PACKET,
+  type Packet,
+  type ProtocolVersion,
+  REASON,
+  type Subscribe,
+} from '../codec/index.ts'
+import type { ConnectionInfo } from '../listener/index.ts'
+import type { ClaimedConnection } from '../client-registry/index.ts'
+import type { Published } from '../routing/publish-completion.ts'
+import type { Attachment, Effect, FilterOutcome, Input } from '../session/effects.ts'
+import { Outbound } from '../session/outbound.ts'
+import { failureReason, isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import { attach } from './attach.ts'
+import { judgeTenant, toAuthRequest } from './auth-request.ts'
+import type { Connection } from './connection.ts'
+import { detach } from './detach.ts'
+import type { FrontEnd } from './context.ts'
+import { NumberedPublishes } from '../inbound/qos2-inbound.ts'
+import { PersistentSubscriptions } from '../subscriptions/persistent-subscriptions.ts'
+import { refusalStore } from '../inbound/refusal-store.ts'
+import type { Registered } from './local-clients.ts'
+import { Reports } from './events.ts'
+import { RetainedStream } from '../outbound/retained-stream.ts'
+import type { Subscriptions } from '../subscriptions/subscriptions.ts'
+import { connectInTurn, subscribeInTurn, unsubscribeInTurn } from './tenant-admission.ts'
+import { TransientSubscriptions } from '../subscriptions/transient-subscriptions.ts'
+import { withdrawSince } from '../subscriptions/acl-revocation.ts'
+
+/** How long an older connection may take to settle its publishes before a newer one goes on. */
+const SETTLE_MS = 1000
+
+const LOST_SESSION_REASONS = {
+  'taken-over': REASON.SESSION_TAKEN_OVER,
+  expired: REASON.ADMINISTRATIVE_ACTION,
+  removed: REASON.ADMINISTRATIVE_ACTION,
+  closed: REASON.SERVER_SHUTTING_DOWN,
+} as const
+
+/**
+ * The host of a session: performs what the state machine decides. All that is not a message or an acknowledgement goes
+ * through here; nothing in here is on the hot path.
+ */
+export class Control implements Registered, ClaimedConnection {
+  /** Set where the inbox service knows this session. */
+  owner: Owner | null = null
+  /** True: subscriptions and queue live in the inbox. */
+  persistent = false
+  /** Until its will is published, where the connection ends in any way but the client's own; null: it has none. */
+  willDelaySeconds: number | null = null
+  /** What its will needs a permission for, where that may be withdrawn; null: nothing. */
+  will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
+  token: ClaimedConnection['token'] = null
+  readonly info: ConnectionInfo
+  readonly #connection: Connection
+  readonly #front: FrontEnd
+  readonly reports: Reports
+  /** Made with the first SUBSCRIBE. */
+  #retained: RetainedStream | null = null
+  #subscriptions: Subscriptions | null = null
+  /** Made with the first of them. */
+  #numbered: NumberedPublishes | null = null
+  /** What the session that was attached had subscribed to. */
+  #resumed: readonly InboxSubscription[] = []
+  #version: ProtocolVersion = 4
+  /** The client's own, or the one that it gets. */
+  #clientId = ''
+  #exchange = {}
+  #request: AuthRequest | null = null
+  #waitsForAnswers = false
+  #openedAtMs = 0
+  /** While it is not known whether the session becomes this connection's. */
+  #attaching: ReturnType<typeof attach> | null = null
+  #gone: Promise<void> | null = null
+  #settled: (() => void) | null = null
+  /** Called once the session is given up, last of all. */
+  onGone: (() => void) | null = null
+
+  constructor(connection: Connection, info: ConnectionInfo) {
+    this.#connection = connection
+    this.#front = connection.front
+    this.info = info
+    this.reports = new Reports(connection, info)
+  }
+
+  /** When the CONNECT was accepted, on the monotonic clock; 0 = not yet. */
+  get openedAtMs(): number {
+    return this.#openedAtMs
+  }
+
+  get publishedFar(): boolean {
+    return this.#connection.publishedFar
+  }
+
+  // --- from the connection
+
+  onPacket(packet: Packet): void {
+    switch (packet.type) {
+      case 'connect':
+        if (this.#connection.session.state === 'new') this.#begin(packet)
+        return this.end({ type: 'connect', packet })
+      case 'subscribe':
+        return this.#authorizeSubscribe(packet)
+      case 'unsubscribe':
+      case 'disconnect':
+      case 'auth':
+      case 'pingreq':
+        if (this.#connection.session.state === 'new') break
+        return this.end({ type: packet.type, packet } as Input)
+      default:
+    }
+    // [MQTT-3.1.0-1]: the first packet is CONNECT; the rest is for the client to receive.
+    this.end({ type: 'end', reasonCode: REASON.PROTOCOL_ERROR, reason: `An unexpected ${packet.type.toUpperCase()}` })
+  }
+
+  /** What holds from CONNECT on, before anything is agreed on: how packets look, and how large they may be. */
+  #begin(packet: Connect): void {
+    this.#version = packet.version
+    this.#connection.version = packet.version
+    this.#connection.clientPacketBytesMax = packet.properties.maximumPacketSize ?? Number.POSITIVE_INFINITY
+    this.#clientId = packet.clientId === '' ? this.#front.assignClientId() : packet.clientId
+  }
+
+  decodeFailed(error: DecodeError): void {
+    this.#front.counters.malformed++
+    if (this.#connection.session.state !== 'new' || error.connackVersion === 0) {
+      return this.end({ type: 'end', reasonCode: error.reasonCode, reason: error.message })
+    }
+    this.#version = error.connackVersion
+    this.end({ type: 'refused', reasonCode: error.reasonCode, reason: error.message })
+  }
+
+  /** Gives the session an input and performs what follows. */
+  end(input: Input): void {
+    const { session } = this.#connection
+    const effects = session.step(input, this.#front.clock.monotonic())
+    // The session may have another owner by now, so only the DISCONNECT is sent.
+    if (session.state === 'closed') this.#connection.output.discardSuspended()
+    for (const effect of effects) {
+      if (effect.type !== 'send') this.#perform(effect)
+      else if (!this.#send(effect.packet) && session.state !== 'closed') {
+        return this.end({ type: 'unsendable', packet: effect.packet.type }) // what follows stands on it
+      }
+    }
+  }
+
+  drained(): void {
+    this.#retained?.wake()
+  }
+
+  /** An answer to a publish went out. */
+  answered(): void {
+    if (this.#waitsForAnswers && this.#connection.intake.isReadOn) {
+      this.#waitsForAnswers = false
+      this.#connection.unblock()
+    }
+    if (this.#settled !== null && this.#connection.unanswered === 0) this.#settled()
+  }
+
+  /** The client has too many publishes under way: it is read on once some are answered. */
+  whenAnswered(): void {
+    if (this.#waitsForAnswers) return
+    this.#waitsForAnswers = true
+    this.#connection.block()
+  }
+
+  /** A subscription of the session that was resumed has no route: better no connection than one that misses messages. */
+  resumeFailed(error: unknown): void {
+    this.#front.log.warn({ err: error, tenant: this.#connection.tenant }, 'Could not route a resumed subscription')
+    this.end({ type: 'end', reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'A subscription could not be resumed' })
+  }
+
+  get connection(): Connection {
+    return this.#connection
+  }
+
+  /** Null: no session is open yet. */
+  get subscriptions(): Subscriptions | null {
+    return this.#subscriptions
+  }
+
+  get retained(): RetainedStream | null {
+    return this.#retained
+  }
+
+  /** For a SUBSCRIBE that is under way: `settled` is to be called after it. */
+  expectRetained(): RetainedStream {
+    this.#retained ??= new RetainedStream(this.#connection)
+    this.#retained.expect()
+    return this.#retained
+  }
+
+  mayReceive(topic: string): boolean {
+    const { permissions } = this.#connection.session.identity!
+    return permissions.all || permissions.receive(topic)
+  }
+
+  /** QoS 2 from a persistent session. */
+  receiveQos2(packetId: number, message: Message, dup: boolean): void {
+    this.#numbered ??= new NumberedPublishes(this.#connection)
+    this.#numbered.receive(this.owner!, packetId, message, dup)
+  }
+
+  /** The client is told that this publish failed. */
+  refusedQos2(packetId: number): void {
+    this.#numbered?.told(this.owner!, packetId)
+  }
+
+  releaseQos2(packetId: number): void {
+    const connection = this.#connection
+    connection.requestBegan(1)
+    this.#front.inbox.release(this.owner!, packetId).then(
+      (known) => {
+        const reason = known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND
+        if (connection.session.state === 'open') connection.writeAck(PACKET.PUBCOMP, packetId, reason)
+        connection.requestEnded(1)
+      },
+      (error: Error) => this.#lost(error),
+    )
+  }
+
+  /**
+   * Routes a publish that left the hot path: it waited for its permission or the match lease, or follows a refused publish.
+   * @param hasLease the match lease was valid just now
+   */
+  publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
+    const stored = message.qos > 0 ? this.#connection.intake.storeRefusals(message.topic) : null
+    if (stored === null) return this.#routeLate(message, packetId, dup, hasLease)
+    this.#blockFor(stored, () => {
+      if (this.#connection.session.state === 'open') this.#routeLate(message, packetId, dup, false)
+    })
+  }
+
+  #routeLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
+    if (message.qos === 2 && this.persistent) return this.receiveQos2(packetId, message, dup)
+    const { topic, payload } = message
+    if (message.qos === 0) return this.#publish(message, 0, this.#connection.intake.told(topic, payload.length))
+    const type = message.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
+    if (message.qos === 2) {
+      if (this.#connection.intake.received.has(packetId))
+        return this.#connection.intake.expectAnswer(type, packetId, topic, payload.length)(null, 1)
+      this.#connection.intake.received.add(packetId)
+    }
+    const settle = this.#connection.intake.expectAnswer(type, packetId, topic, payload.length)
+    if (hasLease) return this.#publish(message, packetId, settle)
+    this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
+      if (error === null) this.#publish(message, packetId, settle)
+      else settle(error, 0)
+    })
+  }
+
+  /** Puts a retained message of QoS 1 or 2 into the session's own queue, which gives it its packet id. */
+  queueRetained(
+    message: Message,
+    qos: QoS,
+    subscriptionIds: readonly number[],
+    done: (error: Error | null, stored: boolean) => void,
+  ): void {
+    const { tenant, inbox, incarnation } = this.owner!
+    const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds }
+    this.#front.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) =>
+      done(error, results?.[0] === 'ok'),
+    )
+  }
+
+  // --- from the registry and the node
+
+  /** Another connection came for this client id [MQTT-3.1.4-3]. */
+  takeOver(): Promise<void> {
+    this.#front.counters.takeovers++
+    return this.leave(REASON.SESSION_TAKEN_OVER, 'Another connection took the session over')
+  }
+
+  /** Ends the connection; resolves once its session is given up. */
+  leave(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
+    const input = { type: 'end', reasonCode, reason } as const
+    this.end(serverReference === undefined ? input : { ...input, serverReference })
+    return this.#gone ?? Promise.resolve()
+  }
+
+  // --- effects
+
+  #perform(effect: Exclude<Effect, { type: 'send' }>): void {
+    switch (effect.type) {
+      case 'authenticate':
+        return this.#authenticate(effect.packet)
+      case 'authenticate-extended':
+        return this.#authenticateExtended(effect)
+      case 'attach':
+        return connectInTurn(this.#connection, this.#attach.bind(this, effect, this.#front.auth.generation))
+      case 'open':
+        return this.#open(effect.attachment)
+      case 'subscribe':
+        return this.#subscribe(effect)
+      case 'unsubscribe':
+        return this.#await(unsubscribeInTurn(this.#connection, this.#subscriptions!, effect.filters), (existed) => {
+          this.end({ type: 'unsubscribed', packetId: effect.packetId, existed })
+          this.reports.unsubscribed(effect.filters.filter((_, i) => existed[i]))
+        })
+      case 'retained':
+        return this.#retained!.add(effect.filter, effect.options)
+      case 'reauthenticated':
+        this.reports.authenticatedAgain(this.#version, effect.identity)
+        return this.#connection.permissionsChanged(effect.identity.permissions)
+      case 'close':
+        return this.#close(effect)
+    }
+  }
+
+  #subscribe({ packetId, filters }: Extract<Effect, { type: 'subscribe' }>): void {
+    const { auth, clock } = this.#front
+    const { generation } = auth
+    const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
+    const finish = (outcomes: readonly FilterOutcome[]) => {
+      this.end({ type: 'subscribed', packetId, outcomes })
+      this.reports.subscribed(outcomes)
+      this.#retained?.settled()
+      this.#connection.subscribeEnded(outcomes.length)
+      withdrawSince(generation, this.#connection)
+    }
+    this.#await(subscribeInTurn(this.#connection, this.#subscriptions!, filters), (outcomes) => {
+      const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
+      if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
+      else finish(outcomes)
+    })
+  }
+
+  /** False: it does not fit into what the client takes. */
+  #send(packet: Packet): boolean {
+    const { output, clientPacketBytesMax } = this.#connection
+    const bytes = encodeWithin(packet, this.#version, clientPacketBytesMax)
+    if (bytes !== null) output.append(bytes, 0, bytes.length)
+    return bytes !== null
+  }
+
+  #authenticate(packet: Connect): void {
+    const answer = this.#front.auth.authenticate(toAuthRequest(packet, this.#clientId, this.info))
+    const done = (result: AuthResult) =>
+      this.#authenticated(result.result === 'accepted' ? { ...result, data: null } : result)
+    if (answer instanceof Promise) this.#blockFor(answer, done)
+    else done(answer)
+  }
+
+  #authenticateExtended(effect: Extract<Effect, { type: 'authenticate-extended' }>): void {
+    const { session } = this.#connection
+    const connect = (this.#request ??= toAuthRequest(session.connect!, this.#clientId, this.info))
+    const { method, data, reauthentication } = effect
+    const authenticate = this.#front.auth.authenticateExtended
+    if (authenticate === undefined) {
+      const reason = 'No authentication method is offered'
+      return this.#authenticated({ result: 'refused', reasonCode: REASON.BAD_AUTHENTICATION_METHOD, reason })
+    }
+    const request = { ...connect, method, data, reauthentication, exchange: this.#exchange }
+    this.#blockFor(authenticate(request), (result) => this.#authenticated(result))
+  }
+
+  #authenticated(answer: ExtendedAuthResult): void {
+    const result = judgeTenant(answer, this.info)
+    if (result.result !== 'continue') this.#exchange = {}
+    const assignedClientId = this.#clientId
+    if (result.result !== 'accepted') {
+      return this.end({ type: 'authenticated', result, settings: null, assignedClientId })
+    }
+    const { clock } = this.#front
+    const settings = this.#front.settings.of(result.identity.tenant)
+    const { expiresAtMs = null } = result.identity
+    const untilMs =
+      expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
+    this.end({ type: 'authenticated', result, settings, assignedClientId, untilMs })
+  }
+
+  /** @param generation of the rules, when it was authenticated */
+  #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
+    const connection = this.#connection
+    const { will } = packet
+    this.willDelaySeconds = will && Math.min(will.properties.willDelayInterval ?? 0, agreement.expirySeconds)
+    if (will !== null && connection.session.identity!.permissions.atHand === true) {
+      this.will = { topic: will.topic, qos: will.qos, retain: will.retain }
+    }
+    const attaching = attach(this.#front, connection, this, agreement, packet)
+    this.#attaching = attaching
+    this.#blockFor(attaching, (outcome) => {
+      if (connection.session.state === 'closed') return
+      this.#attaching = null
+      if ('reasonCode' in outcome) return this.end({ type: 'refused', ...outcome })
+      this.owner = outcome.owner
+      this.#resumed = outcome.subscriptions
+      this.end({ type: 'attached', attachment: outcome })
+      this.#inheritRefusals(outcome.refusedPacketIds)
+      withdrawSince(generation, connection)
+    })
+  }
+
+  #inheritRefusals(packetIds: readonly number[]): void {
+    const connection = this.#connection
+    if (packetIds.length === 0 || connection.session.state !== 'open') return
+    if (connection.version === 5) return connection.intake.refusals.inherit(packetIds)
+    // The client has switched to MQTT 3.x, which has no negative acknowledgement.
+    const store = refusalStore(this.#front.inbox, this.owner!)
+    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#lost(error))
+  }
+
+  #open(attachment: Attachment): void {
+    const connection = this.#connection
+    const { front, session } = connection
+    const agreement = session.agreement!
+    this.persistent = attachment.persistent
+    this.#openedAtMs = front.clock.monotonic()
+    const outbound = new Outbound({
+      version: agreement.version,
+      clientReceiveMaximum: agreement.clientReceiveMaximum,
+      clientPacketBytesMax: agreement.clientPacketBytesMax,
+      clientTopicAliasMax: agreement.clientTopicAliasMax,
+      persistent: attachment.persistent,
+      resumed: attachment.sessionPresent,
+      waitingBytesMax: connection.outputBytesMax,
+      queueBytesMax: session.settings!.queueBytesMax,
+      target: connection.output,
+      traffic: connection.traffic,
+      nowMs: () => front.clock.now(),
+      dropped: (count, reason, topic, qos) => connection.dropped(count, reason, topic, qos),
+      watch: front.events,
+      sent: (packet) => front.events.report('deliver.sent', connection.tenant, connection.clientId, 0, packet),
+    })
+    outbound.onRoom = this.drained.bind(this)
+    connection.opened(outbound)
+    this.#subscriptions = attachment.persistent
+      ? new PersistentSubscriptions(connection, attachment.owner!, this.#resumed, (reason) => this.#lostSession(reason))
+      : new TransientSubscriptions(connection)
+    this.reports.opened(this.#version, attachment)
+  }
+
+  #close(effect: Extract<Effect, { type: 'close' }>): void {
+    const connection = this.#connection
+    const { front } = connection
+    connection.finish(this.#withdrawsWill(effect))
+    if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) front.counters.keepAliveTimeouts++
+    if (this.#openedAtMs > 0) this.reports.ended(this.#version, effect, this.#openedAtMs)
+    else this.reports.refused(this.#version, this.#clientId, effect)
+    this.#retained?.stop()
+    if (this.#openedAtMs > 0) front.counters.disconnected(effect.reasonCode)
+    else front.counters.refused(effect.reasonCode)
+    this.#subscriptions?.close()
+    this.#numbered?.close()
+    const unanswered = connection.unanswered
+    connection.closed()
+    this.#gone = this.#giveUp(effect, unanswered)
+  }
+
+  /** After such a DISCONNECT the socket stays open until the detach is done, so that its close confirms the withdrawal. */
+  #withdrawsWill({ detach }: Extract<Effect, { type: 'close' }>): boolean {
+    return detach.discardWill && this.willDelaySeconds !== null
+  }
+
+  async #giveUp(effect: Extract<Effect, { type: 'close' }>, unanswered: number): Promise<void> {
+    const { tenant, clientId, session } = this.#connection
+    if (this.#attaching !== null) {
+      // The client left while its session was attached: it is given up again.
+      this.#front.clients?.abandon(this)
+      const outcome = await this.#attaching
+      this.#front.clients?.release(this) // it was never let in: its next CONNECT need not wait for more
+      if (!('reasonCode' in outcome)) this.owner = outcome.owner
+    }
+    if (unanswered > 0) await this.#settle()
+    if (this.owner !== null) await detach(this.#connection, this.owner, effect)
+    if (this.#withdrawsWill(effect)) this.#connection.transport.end()
+    if (session.agreement !== null) this.#front.registry.release(tenant, clientId, this)
+    this.#front.clients?.release(this)
+    this.onGone?.()
+  }
+
+  /** Publishes that were read are settled before somebody else may go on with the session. */
+  #settle(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#front.clock.after(SETTLE_MS, resolve)
+      this.#settled = () => {
+        cancel()
+        resolve()
+      }
+    })
+  }
+
+  // --- helpers
+
+  #authorizeSubscribe(packet: Subscribe): void {
+    const { session } = this.#connection
+    if (session.state !== 'open') return this.end({ type: 'subscribe', packet, allowed: [] })
+    this.expectRetained()
+    this.#connection.subscribeBegan(packet.subscriptions.length)
+    const permissions = session.identity!.permissions
+    if (permissions.all) {
+      return this.end({ type: 'subscribe', packet, allowed: packet.subscriptions.map(() => true) })
+    }
+    const { filtersPerSubscribeMax: max } = session.settings!
+    // Nobody is asked about those that are too many anyway: each may be a call to a webhook.
+    const answers = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
+    if (!answers.some((answer) => answer instanceof Promise)) {
+      return this.end({ type: 'subscribe', packet, allowed: answers as SubscribeDecision[] })
+    }
+    this.#blockFor(Promise.all(answers), (allowed) => this.end({ type: 'subscribe', packet, allowed }))
+  }
+
+  #publish(message: Message, packetId: number, done: Published): void {
+    const { intake, tenant } = this.#connection
+    const error = message.qos > 0 ? intake.refusalFor(packetId, message.topic, intake.nextPosition) : null
+    if (error !== null) return done(error, 0)
+    this.#connection.publishedFar = true
+    this.#front.router.publishKept(tenant, message, null, done, this.#connection)
+  }
+
+  /** Reads no packet until the answer is there. */
+  #blockFor<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
+    this.#connection.block()
+    this.#await(answer, (value) => {
+      then(value)
+      this.#connection.unblock()
+    })
+  }
+
+  #await<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
+    answer.then(then).catch((error: unknown) => this.#lost(error))
+  }
+
+  /** What the client asked for cannot be done, or something failed that must not: it gets an error, the broker goes on. */
+  #lost(error: unknown): void {
+    const { tenant } = this.#connection
+    if (error instanceof BrokerError) {
+      if (error.code === 'CONFLICT') return this.#lostSession('taken-over')
+      this.#front.log.warn({ err: error, tenant }, 'A connection is closed: its session is not available')
+      return this.end({ type: 'end', reasonCode: failureReason(error), reason: 'The session is not available now' })
+    }
+    this.#front.log.error({ err: error, tenant }, 'A connection is closed after an error')
+    this.end({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'An internal error' })
+  }
+
+  #lostSession(reason: keyof typeof LOST_SESSION_REASONS): void {
+    this.end({ type: 'end', reasonCode: LOST_SESSION_REASONS[reason], reason: `The session is ${reason}` })
+  }
+}

@@ -1,1 +1,0 @@
-export { Deliveries, type DeliveriesOptions } from './deliveries.ts'

@@ -1,0 +1,571 @@
+/**
+ * Publishes of one client on their way in: topic, permission, receive maximum, and the answers in their order.
+ *
+ * Hot path: a QoS 0 PUBLISH to plain local subscribers takes no allocation here; consecutive ones with the same targets
+ * go on as one range of bytes (0.07 instead of 0.19 us a message, bench: `pairs`, `fan-out`).
+ */
+
+import { isUtf8 } from 'node:buffer'
+import { wallClock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { IdSet } from '../../base/id-set.ts'
+import type { Message, QoS } from '../../base/message.ts'
+import type { Permissions, PublishDecision, UserPropertiesPlugin } from '../../plugin/index.ts'
+import {
+  decodeForwarded,
+  encodeForwarded,
+  type FrameReader,
+  PACKET,
+  type ProtocolVersion,
+  PublishView,
+  parsePublish,
+  REASON,
+} from '../codec/index.ts'
+import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
+import type { Fanout } from '../routing/fanout.ts'
+import { Publication } from '../routing/publication.ts'
+import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
+import type { Published } from '../routing/publish-completion.ts'
+import { AckOrder } from '../session/ack-order.ts'
+import { RETRY_DELAY_MS } from '../session/refusals.ts'
+import { InboundAliases } from '../session/topic-alias.ts'
+import { publishReason } from '../session/reason-strings.ts'
+import type { Connection } from '../connection/connection.ts'
+import type { FrontEnd } from '../connection/context.ts'
+import { PublishGate } from './publish-authorizer.ts'
+import { refusalStore } from './refusal-store.ts'
+import { RefusedPublishes } from './refused-publishes.ts'
+
+/** A run of packets for another node, at most: it fits in a frame beside others. */
+const FAR_RUN_BYTES_MAX = 16 * 1024
+
+/** So many clients may have all the bytes under way that one may have; then each has fewer. */
+const CLIENTS_IN_FULL = 4
+
+/** After a publish has waited for the match lease in vain, those behind it fail without waiting for this long. */
+const NO_LEASE_MS = 1_000
+
+// One of each serves all connections: packets are handled one at a time, to the end.
+const view = new PublishView()
+const publication = new Publication()
+
+export class Intake {
+  readonly #connection: Connection
+  readonly #front: FrontEnd
+  readonly #acks: AckOrder
+  /** QoS 2 packet ids of a transient session, between PUBLISH and PUBREL. */
+  readonly received = new IdSet()
+  /** QoS 2 packet ids between the PUBREC of this connection and PUBREL. */
+  readonly #recorded = new IdSet()
+  /** Publishes whose outcome is not known yet. */
+  unanswered = 0
+  #unansweredBytes = 0
+  /** Allocated when the first publish fails. */
+  #refusals: RefusedPublishes | null = null
+  /** The last failure to get the match lease. */
+  #noLease: { error: Error; untilMs: number } | null = null
+  /** Null stands for a topic name that was refused. */
+  readonly #aliases: InboundAliases<TopicSlot | null> | null
+  #gate: PublishGate | null = null
+  /** Of the permissions that {@link PublishGate} was made for. */
+  #generation = 0
+  #lastSlot: TopicSlot | null = null
+  /** Publishes that may be under way. */
+  readonly #underWayMax: number
+  /** Null: messages go on as they came. */
+  readonly #userProperties: UserPropertiesPlugin | null
+
+  // Consecutive QoS 0 packets that go to the same subscribers unchanged: [start, end) of one buffer.
+  #runFanout: Fanout | null = null
+  #runSlot: TopicSlot | null = null
+  #runBuffer: Buffer | null = null
+  #runStart = 0
+  #runEnd = 0
+  #runCount = 0
+
+  /** For a session that was just opened. */
+  constructor(connection: Connection) {
+    this.#connection = connection
+    this.#front = connection.front
+    this.#acks = new AckOrder((type, packetId, reason) => this.#answer(type, packetId, reason))
+    const agreement = connection.session.agreement!
+    this.#underWayMax = agreement.version === 5 ? agreement.receiveMaximum : this.#front.limits.inFlight3Max
+    this.#userProperties = this.#front.userProperties ?? null
+    this.#aliases = agreement.topicAliasMax > 0 ? new InboundAliases(agreement.topicAliasMax) : null
+    this.permissionsChanged(connection.session.identity!.permissions)
+  }
+
+  /** So many answers have left that a client which had to wait for them is read again. */
+  get isReadOn(): boolean {
+    return this.#acks.waiting < this.#underWayMax / 2 && this.#unansweredBytes <= this.#unansweredBytesMax / 2
+  }
+
+  /** Less where all clients together wait for much: what is taken on has to be stored or sent within its time. */
+  get #unansweredBytesMax(): number {
+    const { inFlightBytesMax } = this.#front.limits
+    const isMuch = this.#front.counters.unansweredBytes > inFlightBytesMax * CLIENTS_IN_FULL
+    return isMuch ? inFlightBytesMax / 16 : inFlightBytesMax
+  }
+
+  permissionsChanged(permissions: Permissions): void {
+    this.#generation = this.#front.auth.generation
+    this.#gate = permissions.all ? null : new PublishGate(permissions)
+  }
+
+  onPublish(reader: FrameReader): void {
+    const version = this.#connection.version
+    const failure = parsePublish(view, reader.buffer, reader.first, reader.start, reader.body, reader.end, version)
+    if (failure !== 0) return this.#connection.fail(failure, 'PUBLISH is malformed')
+    const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
+    if (slot === null) return
+    // Its routes were just searched for, which takes long where thousands of filters match.
+    if (slot.entry.derived === null) this.#lookAtTurn()
+    if (!this.#isAcceptable(slot)) return
+    if (view.qos > 0) {
+      if (this.#isOverReceiveMaximum(reader)) return
+      this.#refusals?.read(view.packetId, slot.entry.topic, view.dup, this.#acks.nextTicket)
+    }
+    if (slot.reserved) return this.#unsure(slot, false)
+    if (this.#generation !== this.#front.auth.generation) {
+      this.permissionsChanged(this.#connection.session.identity!.permissions)
+    }
+    if (this.#gate !== null) {
+      const allowed = this.#gate.check(slot.entry.topic, view.qos as QoS, view.retain)
+      if (allowed !== true) return this.#unsure(slot, allowed)
+    }
+    // Checked only for a topic that has not been routed yet, which keeps it off the hot path.
+    if (slot.entry.derived === null && view.qos === 0 && this.#front.dist.isStarting?.(this.#connection.tenant)) {
+      return this.#awaitFirstRoutes(slot)
+    }
+    if (view.qos === 0 && !view.retain) this.#publishQos0(slot, version)
+    else this.#publish(slot)
+  }
+
+  /** One packet can cost what thousands of others do: where the turn is used up, the next one waits for a later turn. */
+  #lookAtTurn(): void {
+    const { turn } = this.#front
+    if (this.#connection.blocked || !turn.exhausted()) return
+    this.#connection.block()
+    turn.later(this.#connection)
+  }
+
+  /** The way of most messages. */
+  #publishQos0(slot: TopicSlot, version: ProtocolVersion): void {
+    const fanout = this.#front.router.fanout(slot.entry)
+    if (fanout.wide) this.#lookAtTurn()
+    if (fanout.transientOnly && fanout.special.length === 0 && !fanout.watch.messages) {
+      const others = version === 5 ? fanout.plain3 : fanout.plain5
+      const size = view.end - view.frameStart
+      const far = fanout.remotes.length > 0
+      // What expires may wait on a link: it does not travel as it came.
+      const asIs = view.topicAlias === 0 && (!far || view.messageExpirySeconds < 0) && this.#userProperties === null
+      if (others.length === 0 && asIs && size <= fanout.packetBytesMax) {
+        const joins = this.#runFanout === fanout && this.#runEnd === view.frameStart && this.#runBuffer === view.buffer
+        const full =
+          this.#runCount >= this.#connection.use.runMax || (far && view.end - this.#runStart > FAR_RUN_BYTES_MAX)
+        if (joins && !full) {
+          this.#runEnd = view.end
+          this.#runCount++
+        } else {
+          this.endRun()
+          this.#beginRun(slot, fanout)
+        }
+        return
+      }
+    }
+    this.endRun()
+    this.#count()
+    this.#fill(slot)
+    if (fanout.far) this.#connection.publishedFar = true
+    const done = this.told(slot.entry.topic, publication.payloadBytes)
+    if (!fanout.transientOnly) {
+      return this.#front.router.publish(this.#connection.tenant, publication, slot.entry, null, done, this.#connection)
+    }
+    this.#front.router.deliverTransient(publication, fanout)
+    if (done !== ignore) done(null, fanout.targets.length + fanout.remotes.length)
+  }
+
+  #beginRun(slot: TopicSlot, fanout: Fanout): void {
+    this.#runSlot = slot
+    this.#runFanout = fanout
+    this.#runBuffer = view.buffer
+    this.#runStart = view.frameStart
+    this.#runEnd = view.end
+    this.#runCount = 1
+  }
+
+  /** Sends what {@link onPublish} gathered. Called at the end of a read and before any other packet is handled. */
+  endRun(): void {
+    const fanout = this.#runFanout
+    if (fanout === null) return
+    this.#runFanout = null
+    const subscribers = this.#connection.version === 5 ? fanout.plain5 : fanout.plain3
+    const buffer = this.#runBuffer!
+    const size = this.#runEnd - this.#runStart
+    const count = this.#runCount
+    const { traffic, use } = this.#connection
+    traffic.receive(0, count, size)
+    use.receive(count, size)
+    const allowed = mayFanOut(fanout, size, count, this.#runSlot!.entry.topic, 0)
+    let taken = 0
+    for (let i = 0; allowed && i < subscribers.length; i++) {
+      const subscriber = subscribers[i]!
+      taken += sendQos0(subscriber, buffer, this.#runStart, size, count, this.#runSlot!.entry.topic)
+      if (subscriber.streaming)
+        subscriber.noteLive(this.#runSlot!.entry.topic, this.#front.hlc.next(this.#front.clock.now()))
+    }
+    traffic.send(0, taken * count, taken * size)
+    if (fanout.remotes.length > 0) this.#sendRun(fanout, buffer)
+    this.#runBuffer = null
+  }
+
+  #sendRun(fanout: Fanout, buffer: Buffer): void {
+    this.#connection.publishedFar = true
+    const { clientId, version } = this.#connection
+    const { hlc, clock } = this.#front
+    const timestamp = hlc.next(clock.now())
+    const packets = { version, buffer, start: this.#runStart, end: this.#runEnd, count: this.#runCount }
+    for (const route of fanout.remotes) route.sendPackets(clientId, timestamp, packets)
+  }
+
+  /** QoS 1 and 2, and everything with RETAIN. */
+  #publish(slot: TopicSlot): void {
+    this.endRun()
+    this.#count()
+    const { qos, packetId } = view
+    const { router } = this.#front
+    const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
+    // A retransmitted QoS 2 publish may already have a publish number. Refusing it here would leave its packet id bound.
+    const isNumbered = qos === 2 && view.dup && this.#connection.control.persistent
+    if (qos > 0 && !isNumbered && !router.isSure(this.#connection.tenant)) return this.#awaitRoutes(slot)
+    if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
+      this.#fill(slot)
+      return this.#connection.control.publishLate(publication.message(), packetId, view.dup, true)
+    }
+    if (qos === 2 && !this.#isNewQos2(slot, packetId)) return
+    this.#fill(slot)
+    const fanout = router.fanout(slot.entry)
+    if (fanout.wide) this.#lookAtTurn()
+    if (fanout.localOnly && !view.retain) {
+      deliverLocal(publication, fanout)
+      this.#connection.traffic.answers.observe(0)
+      this.#acks.ready(type, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
+      this.told(slot.entry.topic, publication.payloadBytes, qos)(null, fanout.targets.length)
+      return
+    }
+    if (fanout.far) this.#connection.publishedFar = true
+    const { topic } = slot.entry
+    const bytes = publication.payloadBytes
+    const settle = qos === 0 ? this.told(topic, bytes) : this.expectAnswer(type, packetId, topic, bytes)
+    router.publish(this.#connection.tenant, publication, slot.entry, null, settle, this.#connection)
+  }
+
+  /** Keeps the place of an answer; call back once with the outcome. Also used by the persistent QoS 2 path. */
+  expectAnswer(type: number, packetId: number, topic: string, bytes: number): Published {
+    const ticket = this.#acks.open(type, packetId)
+    const { session, traffic } = this.#connection
+    const readAtMs = session.heardAtMs
+    this.unanswered++
+    this.#unansweredBytes += bytes
+    this.#front.counters.unansweredBytes += bytes
+    return (error, matched) => {
+      this.unanswered--
+      this.#unansweredBytes -= bytes
+      this.#front.counters.unansweredBytes -= bytes
+      traffic.answers.observe((this.#front.clock.monotonic() - readAtMs) / 1_000)
+      const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
+      if (type === PACKET.PUBREC && reason >= 0x80) this.received.delete(packetId)
+      if (reason >= 0x80 && this.#blocksLaterPublishes(error!)) this.refusals.failed(packetId, topic, ticket, error!)
+      if (error !== null || this.#front.events.messages) {
+        this.#connection.control.reports.published(
+          { topic, qos: type === PACKET.PUBACK ? 1 : 2, bytes },
+          error,
+          matched,
+        )
+      }
+      this.#acks.settle(ticket, reason)
+    }
+  }
+
+  /** Tells the outcome of a publish that nobody waits for; does nothing where nobody listens to each message. */
+  told(topic: string, bytes: number, qos = 0): Published {
+    if (!this.#front.events.messages) return ignore
+    return (error, matched) => this.#connection.control.reports.published({ topic, qos, bytes }, error, matched)
+  }
+
+  /** True for a QoS 2 packet id that a transient session may route now. */
+  #isNewQos2(slot: TopicSlot, packetId: number): boolean {
+    if (this.#connection.control.owner !== null && this.#connection.control.persistent) {
+      this.#fill(slot)
+      this.#connection.control.receiveQos2(packetId, publication.message(), view.dup)
+      return false
+    }
+    if (this.received.has(packetId)) {
+      this.#acks.ready(PACKET.PUBREC, packetId, 0) // [MQTT-4.3.3-10]: answered again, not routed again
+      return false
+    }
+    this.received.add(packetId)
+    return true
+  }
+
+  /** PUBREL came: the packet id is free again. False where it was not in use. */
+  released(packetId: number): boolean {
+    this.#recorded.delete(packetId)
+    return this.received.delete(packetId)
+  }
+
+  #answer(type: number, packetId: number, reasonCode: number): void {
+    if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
+    else if (type === PACKET.PUBREC) this.#connection.control.refusedQos2(packetId)
+    this.#refusals?.acknowledged(packetId)
+    this.#connection.writeAnswer(type, packetId, reasonCode)
+  }
+
+  /** Counts what the client has to count (MQTT 5.0 4.9): from PUBLISH to PUBACK, a failed PUBREC, or PUBREL. */
+  #isOverReceiveMaximum(reader: FrameReader): boolean {
+    const underWay = this.#acks.waiting + this.#recorded.size
+    const bytes = this.#unansweredBytes + view.end - view.payloadStart
+    const heavy = this.#unansweredBytes > 0 && bytes > this.#unansweredBytesMax
+    if (!heavy && (underWay < this.#underWayMax || this.#recorded.has(view.packetId))) return false
+    if (this.#acks.waiting > 0) {
+      // 3.x has no receive maximum, and many clients of version 5 disregard it: one that waits for us is read later.
+      reader.unread()
+      this.#connection.control.whenAnswered()
+      return true
+    }
+    if (this.#connection.version < 5) return false
+    this.#connection.fail(
+      REASON.RECEIVE_MAXIMUM_EXCEEDED,
+      'More publishes under way than the announced receive maximum',
+    )
+    return true
+  }
+
+  /** The packet at hand; those of a run are counted at its end. */
+  #count(): void {
+    const size = view.end - view.frameStart
+    this.#connection.traffic.receive(view.qos, 1, size)
+    this.#connection.use.receive(1, size)
+  }
+
+  #fill(slot: TopicSlot): void {
+    const { hlc, clock } = this.#front
+    publication.fromView(
+      view,
+      this.#connection.version,
+      slot.entry.topic,
+      this.#connection.clientId,
+      hlc.next(clock.now()),
+    )
+    if (view.topicStart === view.topicEnd) publication.setTopicBytes(slot.bytes)
+    if (this.#userProperties !== null) this.#customize(this.#userProperties)
+  }
+
+  /** Puts the user properties in that the plugin wants subscribers to see. */
+  #customize(plugin: UserPropertiesPlugin): void {
+    const { tenant, clientId, session } = this.#connection
+    const { topic, properties } = publication
+    const given = decodeForwarded(properties)
+    const { user } = session.identity!
+    const timeMs = wallClock(this.#front.clock).now()
+    const { userProperties: before = [] } = given
+    const after = plugin.userProperties({ tenant, clientId, user, topic, timeMs, userProperties: before })
+    if (after === null) return
+    const userProperties = after.map(([name, value]): [string, string] => [name, value])
+    publication.fromMessage({ ...publication.message(), properties: encodeForwarded({ ...given, userProperties }) })
+  }
+
+  /** Finds routes by the topic's bytes; null where the packet was refused. */
+  #findSlot(): TopicSlot | null {
+    const last = this.#lastSlot
+    if (last?.entry.alive && equalBytes(last.bytes, view.buffer, view.topicStart, view.topicEnd)) return last
+    const found = this.#front.router.find(this.#connection.tenant, view.buffer, view.topicStart, view.topicEnd)
+    if (typeof found !== 'number') {
+      this.#lastSlot = found
+      return found
+    }
+    this.#refusePublish(found, 'The topic name is not valid')
+    return null
+  }
+
+  #resolveAlias(): TopicSlot | null {
+    const aliases = this.#aliases
+    if (view.topicStart < view.topicEnd) {
+      const slot = this.#findSlot()
+      // Also a refused one: the alias does not stand for its topic of before any more (MQTT 5.0 3.3.2.3.4).
+      if (aliases?.set(view.topicAlias, slot) || slot === null) return slot
+    } else {
+      const known = aliases?.get(view.topicAlias)
+      if (known === null) {
+        this.#refusePublish(REASON.TOPIC_NAME_INVALID, 'The topic alias stands for a topic name that is not valid')
+        return null
+      }
+      if (known !== undefined) return known.entry.alive ? known : this.#renew(known)
+      if (view.topicAlias <= (this.#connection.session.agreement?.topicAliasMax ?? 0)) {
+        this.#connection.fail(REASON.PROTOCOL_ERROR, 'A topic alias that was never set')
+        return null
+      }
+    }
+    this.#connection.fail(REASON.TOPIC_ALIAS_INVALID, 'The topic alias is over the announced maximum')
+    return null
+  }
+
+  /** The routes behind an alias changed. */
+  #renew(slot: TopicSlot): TopicSlot {
+    const fresh = { ...slot, entry: this.#front.router.match(this.#connection.tenant, slot.entry.topic) }
+    this.#aliases!.set(view.topicAlias, fresh)
+    return fresh
+  }
+
+  /** The tenant's settings that concern single messages. */
+  #isAcceptable(slot: TopicSlot): boolean {
+    const settings = this.#connection.session.settings!
+    if (view.qos > settings.maximumQos) {
+      this.#connection.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS is over the announced maximum') // [MQTT-3.2.2-11]
+      return false
+    }
+    if (view.retain && !settings.retainEnabled) {
+      this.#connection.fail(REASON.RETAIN_NOT_SUPPORTED, 'RETAIN is not available') // [MQTT-3.2.2-14]
+      return false
+    }
+    if (slot.hasControlCharacters && settings.rejectControlCharacters) {
+      this.#refusePublish(REASON.TOPIC_NAME_INVALID, 'The topic name contains a control character or a non-character')
+      return false
+    }
+    const checked = view.payloadFormat === 1 && settings.payloadFormatValidation
+    // A payload may hold U+0000, which a string of the protocol may not (MQTT 5.0 3.3.2.3.2).
+    if (!checked || isUtf8(view.buffer.subarray(view.payloadStart, view.end))) return true
+    this.#refusePublish(REASON.PAYLOAD_FORMAT_INVALID, 'The payload is not UTF-8 as its format says')
+    return false
+  }
+
+  /** The permission is not known to be granted: denied, or to be awaited. */
+  #unsure(slot: TopicSlot, allowed: false | null | Promise<PublishDecision>): void {
+    this.#count()
+    if (allowed === false) return this.#deny(slot.entry.topic, view.qos as QoS, view.packetId)
+    // The packet is kept while the answer is awaited; nothing overtakes it, because nothing is read.
+    this.endRun()
+    const { qos, packetId, dup } = view
+    this.#fill(slot)
+    const message = publication.message()
+    this.#connection.block()
+    void Promise.resolve(allowed).then((granted) => {
+      if (this.#connection.session.state === 'closed') return
+      if (granted === null) return this.#authorizerFailed(message)
+      if (!granted) this.#deny(message.topic, qos as QoS, packetId)
+      else this.#connection.control.publishLate(message, packetId, dup, false)
+      this.#connection.unblock()
+    })
+  }
+
+  /** A subscription may have been answered that is not known here: the packet is kept as in {@link #unsure}. */
+  #awaitRoutes(slot: TopicSlot): void {
+    const { packetId, dup } = view
+    this.#fill(slot)
+    const message = publication.message()
+    const noLease = this.#noLease
+    if (noLease !== null && this.#front.clock.monotonic() < noLease.untilMs) {
+      return this.#refuseLate(message, packetId, noLease.error)
+    }
+    this.#connection.block()
+    this.#front.router.whenSure(this.#connection.tenant, message, (error) => {
+      if (this.#connection.session.state === 'closed') return
+      if (error === null) this.#connection.control.publishLate(message, packetId, dup, true)
+      else {
+        this.#noLease = { error, untilMs: this.#front.clock.monotonic() + NO_LEASE_MS }
+        this.#refuseLate(message, packetId, error)
+      }
+      this.#connection.unblock()
+    })
+  }
+
+  get refusals(): RefusedPublishes {
+    if (this.#refusals !== null) return this.#refusals
+    const { control, version } = this.#connection
+    const store = version === 5 && control.persistent ? refusalStore(this.#front.inbox, control.owner!) : null
+    this.#refusals = new RefusedPublishes(store, this.#underWayMax)
+    return this.#refusals
+  }
+
+  /** The place among this connection's publishes that {@link expectAnswer} assigns next. */
+  get nextPosition(): number {
+    return this.#acks.nextTicket
+  }
+
+  /** See {@link RefusedPublishes.errorFor}. */
+  refusalFor(packetId: number, topic: string, position: number): Error | null {
+    return this.#refusals?.errorFor(packetId, topic, position) ?? null
+  }
+
+  /** See {@link RefusedPublishes.store}. */
+  storeRefusals(topic: string): Promise<void> | null {
+    return this.#refusals?.store(topic) ?? null
+  }
+
+  /** An MQTT 5 client that exceeds a quota may continue with messages that fit. */
+  #blocksLaterPublishes(error: Error): boolean {
+    return this.#connection.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
+  }
+
+  /** Holds a QoS 0 message until this node has loaded the routes. If that times out, it goes to the routes that are known. */
+  #awaitFirstRoutes(slot: TopicSlot): void {
+    this.endRun()
+    this.#count()
+    this.#fill(slot)
+    const message = publication.message()
+    this.#connection.block()
+    this.#front.dist.whenSure(this.#connection.tenant, message.payload.length, () => {
+      this.#connection.control.publishLate(message, 0, false, false)
+      this.#connection.unblock()
+    })
+  }
+
+  #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
+    // [MQTT-4.3.3-10]: it was routed before
+    if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
+    this.expectAnswer(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
+  }
+
+  /**
+   * The authorizer gave no decision. QoS 0 is dropped. QoS 1 and 2 must not be acknowledged, not even as denied, so the
+   * connection is closed and the client sends the message again. Reads are paused on entry.
+   */
+  #authorizerFailed({ topic, qos, payload }: Message): void {
+    const { control, tenant, clientId } = this.#connection
+    if (qos === 0) {
+      this.#front.events.drop('unavailable', tenant, clientId, topic, qos)
+      return this.#connection.unblock()
+    }
+    const error = new BrokerError('UNAVAILABLE', 'Authorization is not available now')
+    control.reports.published({ topic, qos, bytes: payload.length }, error, 0)
+    this.#front.clock.after(RETRY_DELAY_MS, () => void control.leave(error.reasonCode, error.message))
+  }
+
+  #deny(topic: string, qos: QoS, packetId: number): void {
+    this.#front.events.report(
+      'publish.denied',
+      this.#connection.tenant,
+      this.#connection.clientId,
+      REASON.NOT_AUTHORIZED,
+      { topic, qos },
+    )
+    this.#front.events.drop('not-authorized', this.#connection.tenant, this.#connection.clientId, topic, qos)
+    // MQTT 3.1.1 3.3.5: a 3.x publisher gets its ordinary answer.
+    if (qos > 0) this.#acks.ready(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, REASON.NOT_AUTHORIZED)
+  }
+
+  /** A PUBLISH that is well formed and not acceptable: QoS 1 and 2 are answered, QoS 0 ends the connection. */
+  #refusePublish(reasonCode: number, reason: string): void {
+    const answerable = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
+    if (view.qos === 0 || !answerable || this.#connection.version < 5) return this.#connection.fail(reasonCode, reason)
+    this.endRun()
+    this.#acks.ready(view.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, view.packetId, reasonCode)
+  }
+}
+
+function ignore(): void {}
+
+function reasonOf(error: Error): number {
+  const known = 'reasonCode' in error && typeof error.reasonCode === 'number'
+  return known ? publishReason(error.reasonCode as number) : REASON.UNSPECIFIED_ERROR
+}

@@ -1,0 +1,162 @@
+/**
+ * The bytes of many connections over one pipe, between a node and one of its TLS processes. Both ends are alike.
+ *
+ *     frame = stream u32 LE | kind u8 | length u24 LE | payload
+ *
+ * Hot path: all frames of a turn are copied into one slab and written with one call (bench: `pairs --tls`).
+ */
+import type { Clock } from '../../../base/clock.ts'
+import type { Slot } from '../../../base/slot-list.ts'
+import type { Transport } from '../contract.ts'
+import { type Carrier, KIND, PAYLOAD_BYTES_MAX, Stream } from './stream.ts'
+
+const HEADER_BYTES = 8
+const SLAB_BYTES = 4 * PAYLOAD_BYTES_MAX
+/** Bytes that may wait for the pipe. Beyond, streams keep theirs, where they count as unsent. */
+const UNSENT_BYTES_MAX = 4 * 1024 * 1024
+const EMPTY: Buffer = Buffer.alloc(0)
+
+export interface ChannelOptions {
+  pipe: Pick<Transport, 'onData' | 'onDrain' | 'write' | 'writableBytes'>
+  clock: Clock
+  /** Runs a callback after the reads of this turn: `setImmediate`. */
+  defer(callback: () => void): void
+  /** What the other end has told, in its order with the streams' bytes. */
+  noted(id: number, note: unknown): void
+}
+
+export class Channel implements Carrier {
+  readonly clock: Clock
+  readonly defer: (callback: () => void) => void
+  readonly #pipe: ChannelOptions['pipe']
+  readonly #noted: ChannelOptions['noted']
+  readonly #streams = new Map<number, Slot<Stream>>()
+  /** For room in the pipe, in order. */
+  readonly #waiting = new Set<Stream>()
+  #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
+  /** Of the slab: what is not written yet. */
+  #start = 0
+  #end = 0
+  #scheduled = false
+  /** All that is handed on lies here. A view of the pipe's own chunk would keep that alive for as long as a client is silent. */
+  readonly #input = Buffer.allocUnsafeSlow(SLAB_BYTES)
+  /** The beginning of a frame. */
+  #inputBytes = 0
+  readonly #onTurn = () => {
+    this.#scheduled = false
+    this.#flush()
+  }
+
+  constructor({ pipe, clock, defer, noted }: ChannelOptions) {
+    this.clock = clock
+    this.defer = defer
+    this.#pipe = pipe
+    this.#noted = noted
+    pipe.onData = (chunk) => this.#read(chunk)
+    pipe.onDrain = () => this.#drained()
+  }
+
+  /** The other end opens the same id. @param released called once it is closed, before `onClose` */
+  open(id: number, released: () => void): Stream {
+    const stream = new Stream(this, id, released)
+    this.#streams.set(id, { item: stream })
+    return stream
+  }
+
+  /** Open ones. */
+  get streams(): number {
+    return this.#streams.size
+  }
+
+  /** Tells the other end something that JSON can hold. False: it is too long. */
+  note(id: number, note: object): boolean {
+    const payload = Buffer.from(JSON.stringify(note))
+    if (payload.length > PAYLOAD_BYTES_MAX) return false
+    this.put(id, KIND.NOTE, payload)
+    return true
+  }
+
+  /** The other end is gone: so are all streams. */
+  fail(error: Error): void {
+    for (const { item } of this.#streams.values()) item!.close(error)
+  }
+
+  // --- for streams
+
+  put(id: number, kind: number, source = EMPTY, start = 0, end = source.length): void {
+    const length = end - start
+    if (this.#end + HEADER_BYTES + length > SLAB_BYTES) this.#turnSlab()
+    const slab = this.#slab
+    const at = this.#end
+    slab.writeUInt32LE(id, at)
+    slab.writeUInt32LE(kind + length * 256, at + 4)
+    source.copy(slab, at + HEADER_BYTES, start, end)
+    this.#end = at + HEADER_BYTES + length
+    if (this.#scheduled) return
+    this.#scheduled = true
+    this.defer(this.#onTurn)
+  }
+
+  hasRoom(stream: Stream): boolean {
+    if (this.#pipe.writableBytes < UNSENT_BYTES_MAX) return true
+    this.#waiting.add(stream)
+    return false
+  }
+
+  forget(stream: Stream): void {
+    this.#streams.get(stream.id)!.item = null
+    this.#streams.delete(stream.id)
+    this.#waiting.delete(stream)
+  }
+
+  #turnSlab(): void {
+    this.#flush()
+    if (this.#end === 0) return
+    this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
+    this.#start = this.#end = 0
+  }
+
+  #flush(): void {
+    if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
+    // Else the pipe still needs what was written, and the slab is filled on behind it.
+    if (this.#pipe.writableBytes === 0) this.#end = 0
+    this.#start = this.#end
+  }
+
+  #drained(): void {
+    for (const stream of this.#waiting) {
+      if (this.#pipe.writableBytes >= UNSENT_BYTES_MAX) return
+      this.#waiting.delete(stream)
+      stream.pump()
+    }
+  }
+
+  #read(chunk: Buffer): void {
+    for (let from = 0; from < chunk.length; ) {
+      const copied = chunk.copy(this.#input, this.#inputBytes, from)
+      from += copied
+      const length = this.#inputBytes + copied
+      const taken = this.#takeFrames(length)
+      this.#input.copyWithin(0, taken, length)
+      this.#inputBytes = length - taken
+    }
+  }
+
+  /** Returns the bytes of those that were whole. */
+  #takeFrames(length: number): number {
+    const input = this.#input
+    let at = 0
+    while (at + HEADER_BYTES <= length) {
+      const end = at + HEADER_BYTES + (input.readUInt32LE(at + 4) >>> 8)
+      if (end > length) break
+      const id = input.readUInt32LE(at)
+      const kind = input[at + 4]!
+      const payload = input.subarray(at + HEADER_BYTES, end)
+      at = end
+      if (kind === KIND.NOTE) this.#noted(id, JSON.parse(payload.toString()))
+      // Of a stream that is closed here, frames may still be on their way.
+      else this.#streams.get(id)?.item?.receive(kind, payload)
+    }
+    return at
+  }
+}

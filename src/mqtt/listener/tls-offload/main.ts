@@ -1,0 +1,61 @@
+/** A TLS process: takes sockets from its node, ends TLS and WebSocket, and passes their bytes on. It reads no MQTT. */
+import { Socket } from 'node:net'
+import { systemClock as clock } from '../../../base/clock.ts'
+import { type Handle, socketOf } from '../node-internals.ts'
+import { plainAddress } from '../handshake.ts'
+import { SocketTransport } from '../socket-transport.ts'
+import { Stages } from '../stages.ts'
+import { bridge } from './pipe.ts'
+import { Channel } from './channel.ts'
+import { CHANNEL_FD, decodePort, machineMs, type Note, type Order } from './messages.ts'
+
+const nothing = () => {}
+const stagesByListener = new Map<string, Stages>()
+const pipe = new SocketTransport()
+const channel = new Channel({ pipe, clock, defer: setImmediate, noted: pong })
+
+process.title = 'flockmq tls'
+// They come to the whole group, and are the node's: it says goodbye to its clients through here.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, nothing)
+pipe.attach(new Socket({ fd: CHANNEL_FD }))
+pipe.onClose = () => process.exit(0)
+pipe.start()
+process.on('message', (order: Order, handle: unknown) => {
+  if (order.type === 'port') usePort(order.port)
+  else if (handle) serve(order, socketOf(handle as Handle))
+})
+
+function usePort(text: string): void {
+  const { options, limits, credentials } = decodePort(text)
+  const stages = stagesByListener.get(options.name)
+  if (stages === undefined) stagesByListener.set(options.name, new Stages(options, { ...limits, clock }, credentials))
+  else stages.use(credentials)
+}
+
+function serve({ id, listener, acceptedAt }: Extract<Order, { type: 'client' }>, socket: Socket): void {
+  socket.on('error', nothing)
+  const accepted = {
+    acceptedAtMs: clock.monotonic() - Math.max(0, machineMs() - acceptedAt),
+    remoteAddress: plainAddress(socket.remoteAddress),
+    remotePort: socket.remotePort ?? 0,
+    ...{ certificate: null, socket, transport: null },
+  }
+  stagesByListener.get(listener)!.begin(accepted, {
+    opened(transport, { remoteAddress, remotePort, certificate }) {
+      if (tell(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
+        return bridge(transport, channel.open(id, nothing))
+      }
+      transport.destroy()
+      this.failed('tlsFailed', remoteAddress, 'the subject of the client certificate is too large')
+    },
+    failed: (failure, remoteAddress, reason) => void tell(id, { type: 'failed', failure, remoteAddress, reason }),
+  })
+}
+
+function pong(): void {
+  tell(0, { type: 'pong', residentBytes: process.memoryUsage.rss() })
+}
+
+function tell(id: number, note: Note): boolean {
+  return channel.note(id, note)
+}

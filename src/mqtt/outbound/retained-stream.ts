@@ -1,0 +1,329 @@
+import { assert } from '../../base/assert.ts'
+import { BrokerError, ERRORS, isTemporary } from '../../base/errors.ts'
+import type { Message, QoS } from '../../base/message.ts'
+import { topicMatches } from '../../base/topic.ts'
+import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { Feed, FeedEntry } from '../../inbox/index.ts'
+import type { Rate } from '../../plugin/index.ts'
+import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
+import { REASON } from '../codec/index.ts'
+import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import type { Connection } from '../connection/connection.ts'
+
+/** A page: small enough that reading it holds nobody up. */
+const PAGE_MESSAGES = 256
+const PAGE_BYTES = 128 * 1024
+/** Retained messages that stand in the session's own queue at a time. */
+const QUEUED_MAX = 128
+/** Topics of live messages that are remembered while a stream runs. */
+const LIVE_TOPICS_MAX = 10_000
+/** Longest pause between retries of a read or write. They end with the subscription or the connection. */
+const RETRY_DELAY_MS_MAX = 5_000
+
+interface Job {
+  filter: string
+  options: SubscriptionOptions
+}
+
+/** A retained message to be written to a persistent session's queue. */
+interface QueueWrite {
+  message: Message
+  qos: QoS
+  ids: readonly number[]
+  job: Job
+  failures: number
+}
+
+interface Queued {
+  name: string
+}
+
+/**
+ * Sends retained messages of new subscriptions, page by page under the client's credit: a filter that matches a million
+ * of them neither stalls the node nor fills its memory. The routes stand before the first page is read; a retained
+ * message that the client got as a live one meanwhile is skipped, and so is one that is older than that.
+ *
+ * A persistent session's subscription stays marked pending until all was sent: where the connection ends before, the next
+ * one begins anew.
+ *
+ * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried until it
+ * works, while live messages keep flowing. Closing the connection would only take those away too.
+ */
+export class RetainedStream {
+  readonly #connection: Connection
+  /** Subscriptions whose turn has not come, by filter: one that is made again while it waits is served once. */
+  readonly #jobs = new Map<string, SubscriptionOptions>()
+  readonly #live = new Map<string, number>()
+  /**
+   * Retained messages that stand in the session's queue and have not come yet, in their order: the same one as often as
+   * there are subscriptions that ask for it.
+   */
+  readonly #waiting: Queued[] = []
+  /** Filters of a persistent session that are to be sent what is retained: marked pending until then. */
+  readonly #owed = new Set<string>()
+  #expected = 0
+  /** Failed queue writes that wait for their retry. */
+  #retrying = 0
+  #running = false
+  #stopped = false
+  #wake: (() => void) | null = null
+
+  constructor(connection: Connection) {
+    this.#connection = connection
+  }
+
+  /** A SUBSCRIBE is under way: live messages may come from now on. */
+  expect(): void {
+    this.#expected++
+    this.#connection.streaming = true
+  }
+
+  /** That SUBSCRIBE was answered; its jobs were added. */
+  settled(): void {
+    this.#expected--
+    this.#idle()
+  }
+
+  /** This filter's retained messages will be {@link add}ed, since an earlier connection did not send them all. */
+  owe(filter: string): void {
+    this.#owed.add(filter)
+  }
+
+  add(filter: string, options: SubscriptionOptions): void {
+    if (this.#stopped) return
+    if (options.qos > 0) this.#owed.add(filter)
+    this.#jobs.set(filter, options)
+    const { session, control } = this.#connection
+    if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
+      // It gives up what it has subscribed to, and takes nothing of what is retained.
+      const reason = 'More subscriptions wait for their retained messages than a session may have'
+      return control.end({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
+    }
+    if (!this.#running) void this.#run()
+  }
+
+  noteLive(topic: string, timestamp: number): void {
+    if (timestamp <= (this.#live.get(topic) ?? 0)) return
+    if (this.#live.size >= LIVE_TOPICS_MAX) this.#live.delete(this.#live.keys().next().value!)
+    this.#live.set(topic, timestamp)
+  }
+
+  /**
+   * Entries of the session's own queue, as they leave. What is retained may have been queued behind what is newer: then it
+   * is as good as sent. So it is where an earlier connection queued it and did not come to the end: all is read again.
+   */
+  sift(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
+    const { tailAtAttach = 0 } = this.#connection.control.owner!
+    const left = entries.filter((entry) => {
+      const { message, standing, dup, sequence } = entry
+      if (message === null) return true
+      if (!standing) {
+        this.noteLive(message.topic, message.timestamp)
+        return true
+      }
+      const isOwn = sequence > tailAtAttach && this.#arrived(nameOf(message))
+      const isPassedOver = isOwn ? this.#isOld(message) : !dup && this.#isOwed(message.topic)
+      if (isPassedOver) feed.acknowledge(sequence)
+      return !isPassedOver
+    })
+    // The last one that was waited for may be among them: where the queue is led elsewhere, it comes after its answer.
+    this.#idle()
+    return left
+  }
+
+  /** True for what this connection had queued. They come in order: those before it gave way in a full queue. */
+  #arrived(name: string): boolean {
+    const at = this.#waiting.findIndex((queued) => queued.name === name)
+    if (at < 0) return false
+    this.#waiting.splice(0, at + 1)
+    this.wake()
+    return true
+  }
+
+  #isOwed(topic: string): boolean {
+    for (const filter of this.#owed) if (topicMatches(filter, topic)) return true
+    return false
+  }
+
+  /** Room came back: the client acknowledged, or the socket drained. */
+  wake(): void {
+    const wake = this.#wake
+    this.#wake = null
+    wake?.()
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.wake()
+  }
+
+  async #run(): Promise<void> {
+    this.#running = true
+    for (const [filter, options] of this.#jobs) {
+      this.#jobs.delete(filter)
+      try {
+        await this.#stream({ filter, options })
+      } catch (error) {
+        this.#failed(filter, error)
+      }
+      if (this.#stopped) return
+    }
+    this.#running = false
+    this.#idle()
+  }
+
+  /** Gives up on a filter. After a temporary failure the connection is closed, and the next one gets the messages. */
+  #failed(filter: string, error: unknown): void {
+    this.#report(filter, error)
+    if (!isTemporary(error)) this.#owed.delete(filter)
+    else void this.#connection.control.leave(failureReason(error), 'Retained messages are not available now')
+  }
+
+  #report(filter: string, error: unknown): void {
+    const { front, tenant, clientId } = this.#connection
+    const message = error instanceof Error ? error.message : String(error)
+    front.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
+  }
+
+  async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
+    const { front, tenant } = this.#connection
+    for (let failures = 1; this.#isWanted(job); failures++) {
+      try {
+        return await front.retain.match(tenant, job.filter, request)
+      } catch (error) {
+        if (!(error instanceof BrokerError && isTemporary(error))) throw error
+        if (failures === 1) this.#report(job.filter, error)
+      }
+      await new Promise<void>((resolve) => void front.clock.after(retryDelayMs(failures), resolve))
+    }
+    return { messages: [], next: null }
+  }
+
+  async #stream(job: Job): Promise<void> {
+    const { front, tenant, clientId, traffic } = this.#connection
+    traffic.retainReads++
+    const { retainMatchMax } = this.#connection.session.settings!
+    const most = retainMatchMax === 0 ? Number.POSITIVE_INFINITY : retainMatchMax
+    let after: Uint8Array | null = null
+    let count = 0
+    do {
+      const page = await this.#readPage(job, {
+        after,
+        messagesMax: Math.min(PAGE_MESSAGES, most - count),
+        bytesMax: PAGE_BYTES,
+      })
+      await this.#mayMatch(page.messages)
+      for (const message of page.messages) {
+        while (this.#isWanted(job) && !this.#send(message, job)) await this.#room()
+        if (!this.#isWanted(job)) return
+        count++
+        traffic.retainMatched++
+        traffic.retainMatchedBytes += message.payload.length
+      }
+      after = page.next
+      // Other clients have their turn between two pages.
+      if (after !== null) await new Promise<void>((resolve) => front.defer(resolve))
+    } while (after !== null && count < most && this.#isWanted(job))
+    if (after !== null && count >= most) {
+      front.events.report('tenant.quota', tenant, clientId, 0, { resource: 'retainMatchMax', limit: most })
+    }
+    front.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
+  }
+
+  /** Not once the client has unsubscribed: then nothing is added to what it is sent [MQTT-3.10.4-2]. */
+  #isWanted({ filter }: Job): boolean {
+    return !this.#stopped && this.#connection.control.subscriptions!.has(filter)
+  }
+
+  /** Waits where the tenant reads more retained messages than it may. */
+  async #mayMatch(messages: readonly Message[]): Promise<void> {
+    const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#connection.use.rates
+    const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
+    const wait = (rate: Rate, amount: number) =>
+      new Promise((resolve) => rate.ask(amount, Number.POSITIVE_INFINITY, resolve))
+    await wait(retainMatchesPerSecond, messages.length)
+    await wait(retainMatchBytesPerSecond, bytes)
+  }
+
+  /** False where the client has no room for it yet. */
+  #send(message: Message, job: Job): boolean {
+    const connection = this.#connection
+    const { output, control, outbound } = connection
+    assert(outbound !== null, 'Retained messages are sent to open sessions')
+    if (this.#isOld(message)) return true
+    if (job.options.noLocal && message.publisher === connection.clientId) return true // [MQTT-3.8.3-3]
+    if (!control.mayReceive(message.topic)) return true
+    const qos = message.qos < job.options.qos ? message.qos : job.options.qos
+    const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
+    if (qos > 0 && control.persistent) {
+      if (this.#retrying > 0 || this.#waiting.length >= QUEUED_MAX) return false
+      this.#enqueue({ message, qos, ids, job, failures: 0 })
+      return true
+    }
+    if (output.waitingBytes > connection.outputBytesMax / 4) return false
+    return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
+  }
+
+  #enqueue(write: QueueWrite): void {
+    const { message, qos, ids, job } = write
+    const queued = { name: nameOf(message) }
+    this.#waiting.push(queued)
+    this.#connection.control.queueRetained(message, qos, ids, (error, stored) => {
+      const at = stored ? -1 : this.#waiting.indexOf(queued)
+      if (at >= 0) this.#waiting.splice(at, 1)
+      if (error !== null) this.#enqueueFailed(write, error)
+      // The queue is full: the filter stays marked pending, and the session's next connection tries again.
+      else if (at >= 0) this.#owed.delete(job.filter)
+      this.wake()
+      this.#idle()
+    })
+  }
+
+  /** Retries only a write that was certainly not applied. Any other could deliver a QoS 2 message twice. */
+  #enqueueFailed(write: QueueWrite, error: Error): void {
+    if (!this.#isWanted(write.job)) return
+    const { clock } = this.#connection.front
+    const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
+    if (!isUnapplied) return this.#failed(write.job.filter, error)
+    if (++write.failures === 1) this.#report(write.job.filter, error)
+    this.#retrying++
+    clock.after(retryDelayMs(write.failures), () => {
+      this.#retrying--
+      if (this.#isWanted(write.job) && !this.#isOld(write.message)) return this.#enqueue(write)
+      this.wake()
+      this.#idle()
+    })
+  }
+
+  #room(): Promise<void> {
+    const { output, front } = this.#connection
+    return new Promise((resolve) => {
+      this.#wake = resolve
+      // What waits only for the end of this turn is gone after it.
+      if (output.queued) front.defer(() => this.wake())
+    })
+  }
+
+  #isOld({ topic, timestamp }: Message): boolean {
+    const live = this.#live.get(topic)
+    return live !== undefined && live >= timestamp
+  }
+
+  #idle(): void {
+    if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
+    this.#connection.streaming = false
+    this.#live.clear()
+    if (this.#owed.size === 0) return
+    const { control, front } = this.#connection
+    if (control.persistent) front.inbox.confirm(control.owner!, [...this.#owed])
+    this.#owed.clear()
+  }
+}
+
+function retryDelayMs(failures: number): number {
+  return Math.min(failures * RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
+}
+
+function nameOf({ topic, timestamp }: Message): string {
+  return `${timestamp} ${topic}`
+}

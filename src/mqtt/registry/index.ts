@@ -1,1 +1,0 @@
-export { type ClaimedConnection, Clients, type ClientsOptions, type ClusterClients } from './clients.ts'

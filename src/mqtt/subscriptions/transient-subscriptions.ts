@@ -1,0 +1,131 @@
+import { isShared } from '../../base/topic.ts'
+import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { GroupKey } from '../../inbox/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
+import { failureReason } from '../session/refusals.ts'
+import type { Connection } from '../connection/connection.ts'
+import { FilterMap } from './filter-map.ts'
+import { QueueMembership } from '../connection/queue-membership.ts'
+import { groupOf } from './session-routes.ts'
+import { Silence } from '../outbound/shared-ack-timeout.ts'
+import type { Subscribed, Subscriptions } from './subscriptions.ts'
+
+/** Subscriptions that end with the connection: in the node's local table, behind one route a filter. */
+export class TransientSubscriptions implements Subscriptions {
+  readonly #connection: Connection
+  readonly #filters = new FilterMap<true>()
+  /** From its first ordered group on. */
+  #silence: Silence | null = null
+  /** By shared filter. Allocated with the first one. */
+  #memberships: Map<string, QueueMembership> | null = null
+
+  constructor(connection: Connection) {
+    this.#connection = connection
+  }
+
+  get size(): number {
+    return this.#filters.size
+  }
+
+  has(filter: string): boolean {
+    return this.#filters.has(filter)
+  }
+
+  list(): Subscribed[] {
+    const { front, tenant } = this.#connection
+    return [...this.#filters.keys()].flatMap((filter) => {
+      const options = front.table.optionsOf(tenant, filter, this.#connection)
+      return options === undefined ? [] : [{ filter, options }]
+    })
+  }
+
+  subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
+    return Promise.all(filters.map((request) => this.#subscribe(request)))
+  }
+
+  async unsubscribe(filters: readonly string[]): Promise<boolean[]> {
+    this.#connection.traffic.unsubscribes[0]! += filters.length
+    return filters.map((filter) => {
+      const known = this.#filters.delete(filter)
+      if (known) this.#remove(filter)
+      return known
+    })
+  }
+
+  close(): void {
+    this.#silence?.close()
+    for (const filter of this.#filters.keys()) this.#remove(filter)
+    this.#filters.clear()
+  }
+
+  /** Its routes are the node's, which knows who is subscribed. */
+  async settled(): Promise<void> {}
+
+  async #subscribe(request: FilterRequest): Promise<FilterOutcome> {
+    const fresh = !this.#filters.has(request.filter)
+    const { front, traffic } = this.#connection
+    const refusal = request.refusal !== 0 ? request.refusal : fresh ? this.#overQuota(request.filter) : 0
+    if (refusal !== 0) return { request, refusal, fresh }
+    if (fresh) traffic.subscriptions++
+    this.#filters.set(request.filter, true)
+    const beganMs = front.clock.monotonic()
+    try {
+      await this.#add(request.filter, request.options)
+      traffic.subscribed('transient', front.clock.monotonic() - beganMs)
+      return { request, refusal: 0, fresh }
+    } catch (error) {
+      // A refused filter is no subscription, also where its route comes late.
+      if (this.#filters.delete(request.filter)) this.#remove(request.filter)
+      return { request, refusal: failureReason(error), fresh }
+    }
+  }
+
+  #overQuota(filter: string): number {
+    const { filtersPerSessionMax, filterBytesPerSessionMax } = this.#connection.session.settings!
+    const { transientSubscriptions, sharedSubscriptions } = this.#connection.use.totals
+    const fits =
+      this.#filters.size < filtersPerSessionMax &&
+      this.#filters.bytes + Buffer.byteLength(filter) <= filterBytesPerSessionMax &&
+      transientSubscriptions.fits() &&
+      (!isShared(filter) || sharedSubscriptions.fits())
+    return fits ? 0 : REASON.QUOTA_EXCEEDED
+  }
+
+  #add(filter: string, options: SubscriptionOptions): Promise<void> {
+    const { front, tenant } = this.#connection
+    const group = groupOf(tenant, filter)
+    if (group?.ordered) this.#silence ??= new Silence(this.#connection, () => this.#orderedGroups())
+    if (group !== null) this.#joinQueue(filter, group, options)
+    return new Promise((resolve, reject) => {
+      const done = (error: Error | null) => (error === null ? resolve() : reject(error))
+      if (group !== null) front.table.join(group, this.#connection, options, done)
+      else front.table.subscribe(tenant, filter, this.#connection, options, done)
+    })
+  }
+
+  #joinQueue(filter: string, group: GroupKey, options: SubscriptionOptions): void {
+    const { front, session } = this.#connection
+    const queues = front.routes.groupQueues
+    if (queues === null || session.state !== 'open') return
+    this.#memberships ??= new Map()
+    const known = this.#memberships.get(filter)
+    if (known !== undefined) known.options = options
+    else this.#memberships.set(filter, new QueueMembership(this.#connection, queues, group, options))
+  }
+
+  #orderedGroups(): GroupKey[] {
+    const groups = [...this.#filters.keys()].map((filter) => groupOf(this.#connection.tenant, filter))
+    return groups.filter((group) => group?.ordered === true) as GroupKey[]
+  }
+
+  #remove(filter: string): void {
+    const { front, tenant, traffic } = this.#connection
+    traffic.subscriptions--
+    this.#memberships?.get(filter)?.close()
+    this.#memberships?.delete(filter)
+    const group = groupOf(tenant, filter)
+    if (group !== null) front.table.leave(group, this.#connection)
+    else front.table.unsubscribe(tenant, filter, this.#connection)
+  }
+}

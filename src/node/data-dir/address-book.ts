@@ -1,0 +1,73 @@
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import type { Logger } from '../../base/logging.ts'
+import { isAddress } from '../../cluster/underlay/core/member.ts'
+import type { Address, UnderlayPort } from '../../cluster/underlay/index.ts'
+import { endpointOf } from '../../cluster/underlay/shell/addresses.ts'
+import { identityOf } from '../../cluster/member-metadata.ts'
+
+/** Another node, as it was last seen alive. */
+export interface KnownNode {
+  id: string
+  name: string
+  /** Its gossip address. */
+  address: Address
+}
+
+const FILE = 'members.json'
+const ENTRIES_MAX = 512
+const CONNECT_MS_MAX = 2_000
+
+/**
+ * Records the other nodes' names and addresses in the data directory. `flockmq recover` runs on a stopped node and uses them
+ * to find out which replicas are still running. Returns a function that stops recording.
+ */
+export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: Logger): () => void {
+  const path = join(dataPath, FILE)
+  let known = readAddresses(dataPath)
+  let written = JSON.stringify(known)
+  const update = () => {
+    const alive = underlay.members().filter(({ state }) => state === 'alive')
+    const current = alive.map((host) => ({ id: host.id, name: identityOf(host).name, address: host.address }))
+    const isReplaced = (old: KnownNode) => current.some(({ id, address }) => id === old.id || address === old.address)
+    known = [...current, ...known.filter((old) => !isReplaced(old))].slice(0, ENTRIES_MAX)
+    const text = JSON.stringify(known.toSorted((a, b) => (a.id < b.id ? -1 : 1)))
+    if (text === written) return
+    try {
+      writeFileSync(`${path}.tmp`, text)
+      renameSync(`${path}.tmp`, path)
+      written = text
+    } catch (error) {
+      log.debug({ err: error, path }, 'Cannot record the addresses of the other nodes')
+    }
+  }
+  update()
+  return underlay.on(update)
+}
+
+/** Returns no entries if the file is missing or damaged: it is only a safeguard, and is not synced. */
+export function readAddresses(dataPath: string): KnownNode[] {
+  try {
+    const entries: KnownNode[] = JSON.parse(readFileSync(join(dataPath, FILE), 'utf8'))
+    return entries.filter(
+      ({ id, name, address }) => typeof id === 'string' && typeof name === 'string' && isAddress(address),
+    )
+  } catch {
+    return []
+  }
+}
+
+/** Whether something accepts TCP connections at the node's gossip address. */
+export function isListening({ address }: KnownNode): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ ...endpointOf(address), timeout: CONNECT_MS_MAX })
+    const finish = (listening: boolean) => {
+      socket.destroy()
+      resolve(listening)
+    }
+    socket.once('connect', () => finish(true))
+    socket.once('timeout', () => finish(false))
+    socket.once('error', () => finish(false))
+  })
+}

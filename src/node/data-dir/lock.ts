@@ -1,0 +1,242 @@
+import {
+  closeSync,
+  constants,
+  fchownSync,
+  fstatSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  unlinkSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { BrokerError } from '../../base/errors.ts'
+import { isLocked, tryLock } from './file-lock.ts'
+import { folderError } from './errors.ts'
+import { pidNamespace, processMark } from './process-start-time.ts'
+
+/** The process that holds a data folder, as its pid file tells. */
+export interface Holder {
+  pid: number
+  /** When that process started: the same pid with another mark is another process. */
+  mark: string
+  /** Where its HTTP side answers; empty until it does. */
+  api: string
+  /** Its PID namespace. Absent if it holds no kernel lock: an older release, or a platform without file locks. */
+  namespace?: string
+}
+
+export interface FolderLock {
+  /** Writes where the HTTP side answers into the pid file, for `flockmq status`. */
+  publish(api: string): void
+  /** False if the platform or the file system has no file locks, so that only the pid file protects the directory. */
+  readonly heldByKernel: boolean
+  /** Call this when nothing writes to the directory any more. */
+  release(): void
+  /** For a process that exits while its storage engine is open: removes the pid file, and keeps the kernel lock to the end. */
+  removePidFile(): void
+}
+
+export const LOCK_FILE = 'flockmq.pid'
+export const KERNEL_LOCK_FILE = 'flockmq.lock'
+/** Files that the storage engines lock. They reveal an older release in another container, which takes no lock of its own. */
+const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
+/** A command that checks the lock holds it for an instant, so a busy lock is tried again. */
+const LOCK_ATTEMPTS = 10
+const LOCK_RETRY_MS = 20
+const TAKEOVER_FILE = 'flockmq.pid.takeover'
+/** An empty pid file younger than this belongs to a process that is about to write it. */
+const YOUNG_MS = 5_000
+
+/**
+ * Takes the data directory for this process: first the kernel lock, then the pid file. The pid file tells commands where the
+ * node is, and excludes the processes that take no kernel lock. It is created with O_EXCL, and replaced if it is stale.
+ */
+export function acquireLock(folder: string): FolderLock {
+  let fd = takeKernelLock(folder)
+  const own: Holder = { pid: process.pid, mark: processMark(process.pid) ?? '', api: '' }
+  if (fd !== null) own.namespace = pidNamespace()
+  const unlock = () => {
+    if (fd === null) return
+    rmSync(join(folder, KERNEL_LOCK_FILE), { force: true })
+    closeSync(fd)
+    fd = null
+  }
+  const removePidFile = () => {
+    const holder = readFile(folder, LOCK_FILE)
+    const isOwn = holder?.pid === own.pid && holder.mark === own.mark && holder.namespace === own.namespace
+    if (isOwn) unlinkSync(join(folder, LOCK_FILE))
+  }
+  try {
+    if (isEngineLocked(folder)) throw inUse(folder)
+    if (!createExclusive(folder, LOCK_FILE, own)) replaceStale(folder, own)
+  } catch (error) {
+    unlock()
+    throw error
+  }
+  return {
+    heldByKernel: fd !== null,
+    removePidFile,
+    publish: (api) => {
+      own.api = api
+      const file = join(folder, LOCK_FILE)
+      writeFileSync(`${file}.new`, format(own), { mode: 0o644 })
+      renameSync(`${file}.new`, file)
+    },
+    release: () => {
+      removePidFile()
+      unlock()
+    },
+  }
+}
+
+/**
+ * The process that holds the data directory, or null if none does. Throws if the holder is in another container or on another
+ * machine: its pid and its loopback address would name something else here.
+ */
+export function findHolder(folder: string): Holder | null {
+  const locked = isLocked(join(folder, KERNEL_LOCK_FILE), 'shared')
+  const holder = readFile(folder, LOCK_FILE)
+  const isVisible = holder !== null && isAlive(holder)
+  if (isVisible && (locked || holder.namespace === undefined)) return holder
+  if (holder === null || !(locked || isEngineLocked(folder))) return null
+  if (isVisible) return holder
+  throw new BrokerError(
+    'CONFLICT',
+    `The data directory "${folder}" is in use by a process in another container or on another machine; ` +
+      'run this command there, or reach that node with --api',
+  )
+}
+
+/** True if the holder runs in this PID namespace. */
+export function isAlive(holder: Holder): boolean {
+  if (holder.namespace !== undefined && holder.namespace !== pidNamespace()) return false
+  return processMark(holder.pid) === holder.mark
+}
+
+/** Returns the locked file descriptor, or null if there are no file locks here. */
+function takeKernelLock(folder: string): number | null {
+  const path = join(folder, KERNEL_LOCK_FILE)
+  for (let attempt = 0; attempt < LOCK_ATTEMPTS; attempt++) {
+    const fd = openLockFile(folder, path)
+    const result = tryLock(fd, 'exclusive')
+    // The previous holder deletes the file before it unlocks it, and a lock on a deleted file excludes no other process.
+    if (result === 'locked' && statSync(path, { throwIfNoEntry: false })?.ino === fstatSync(fd).ino) return fd
+    closeSync(fd)
+    if (result === 'unsupported') return null
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOCK_RETRY_MS)
+  }
+  throw inUse(folder)
+}
+
+function openLockFile(folder: string, path: string): number {
+  let fd: number
+  try {
+    fd = openSync(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o644)
+  } catch (error) {
+    throw folderError(folder, error)
+  }
+  if (process.getuid?.() !== 0) return fd
+  try {
+    // If a command that root runs is killed, the node's user must still be able to open the file.
+    const { uid, gid } = statSync(folder)
+    fchownSync(fd, uid, gid)
+  } catch {
+    // Root without CAP_CHOWN, or on a file system without owners.
+  }
+  return fd
+}
+
+function isEngineLocked(folder: string): boolean {
+  return ENGINE_LOCK_FILES.some((file) => isLocked(join(folder, file), 'exclusive'))
+}
+
+function inUse(folder: string): BrokerError {
+  const holder = readFile(folder, LOCK_FILE)
+  const who =
+    holder !== null && isAlive(holder)
+      ? `process ${holder.pid}`
+      : 'a process in another container or on another machine'
+  return new BrokerError(
+    'CONFLICT',
+    `Cannot use the data folder "${folder}": ${who} runs on it; stop that one, or name another with --data`,
+  )
+}
+
+/** Only one process at a time may remove a stale pid file, or the second would remove the first one's new file. */
+function replaceStale(folder: string, own: Holder): void {
+  refuseIfHeld(folder, own)
+  if (!createExclusive(folder, TAKEOVER_FILE, own)) {
+    const other = readFile(folder, TAKEOVER_FILE)
+    if (other && !isAlive(other)) unlinkSync(join(folder, TAKEOVER_FILE))
+    throw new BrokerError(
+      'CONFLICT',
+      `Cannot use the data folder "${folder}": another flockmq is starting on it; try again`,
+    )
+  }
+  try {
+    refuseIfHeld(folder, own)
+    unlinkSync(join(folder, LOCK_FILE))
+    if (!createExclusive(folder, LOCK_FILE, own)) refuseIfHeld(folder, own)
+  } finally {
+    unlinkSync(join(folder, TAKEOVER_FILE))
+  }
+}
+
+function refuseIfHeld(folder: string, own: Holder): void {
+  const holder = readFile(folder, LOCK_FILE)
+  // It held the kernel lock that this process holds now.
+  if (holder?.namespace !== undefined && own.namespace !== undefined) return
+  if (holder && isAlive(holder)) throw inUse(folder)
+  const age = holder === null ? ageMs(join(folder, LOCK_FILE)) : Number.POSITIVE_INFINITY
+  if (age < YOUNG_MS) {
+    throw new BrokerError(
+      'CONFLICT',
+      `Cannot use the data folder "${folder}": another flockmq is starting on it; try again`,
+    )
+  }
+}
+
+function createExclusive(folder: string, name: string, holder: Holder): boolean {
+  try {
+    const handle = openSync(join(folder, name), 'wx', 0o644)
+    try {
+      writeSync(handle, format(holder))
+    } finally {
+      closeSync(handle)
+    }
+    return true
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
+    throw folderError(folder, error)
+  }
+}
+
+/** Pid first and alone on its line, as everybody expects of a pid file. */
+function format(holder: Holder): string {
+  return `${holder.pid}\n${holder.mark}\n${holder.api}\n${holder.namespace ?? ''}\n`
+}
+
+function readFile(folder: string, name: string): Holder | null {
+  let text: string
+  try {
+    text = readFileSync(join(folder, name), 'utf8')
+  } catch {
+    return null
+  }
+  const [pid = '', mark = '', api = '', namespace = ''] = text.split('\n')
+  if (!/^\d+$/.test(pid)) return null
+  return { pid: Number(pid), mark, api, ...(namespace !== '' && { namespace }) }
+}
+
+function ageMs(file: string): number {
+  try {
+    // A time in the future means that the clock was set back.
+    return Math.abs(Date.now() - statSync(file).mtimeMs)
+  } catch {
+    return Number.POSITIVE_INFINITY
+  }
+}

@@ -1,0 +1,89 @@
+import { BrokerError } from '../base/errors.ts'
+import type { MetricSource } from '../base/metrics.ts'
+import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
+import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
+import type { Credentials } from '../mqtt/listener/certificates.ts'
+import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
+import type { Config } from '../config/index.ts'
+import { sparingLog } from '../telemetry/rate-limited-logger.ts'
+import { rpcAddressOf } from '../cluster/member-metadata.ts'
+
+type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
+  /** Interval between checks for changed certificate files. Default 10 s. */
+  certificateCheckMs?: number
+}
+
+/** The RPC port with the metrics of its certificates. */
+export type NodeRpc = Rpc & MetricSource
+
+/** Opens the rpc port as the configuration says, and reloads `rpc.tls` when its files change. */
+export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
+  const { host, port, tls: files } = config.rpc
+  const { clock, log, certificateCheckMs: everyMs } = parts
+  const certificates =
+    files.ca === null ? null : await CertificateReloader.open({ endpoint: 'rpc', files, clock, logger: log, everyMs })
+  const rpc = await startRpc({
+    ...parts,
+    cluster: config.cluster.name,
+    host,
+    port,
+    secrets: config.cluster.secret,
+    tls: certificates && tlsOptionsOf(certificates.current),
+    handshakeLog: sparingLog(log, clock),
+  }).catch((error: unknown) => {
+    throw listenFailure(host, port, error)
+  })
+  certificates?.watch((credentials) => rpc.useTls(tlsOptionsOf(credentials)))
+  return {
+    ...rpc,
+    collect: (sink) => certificates?.collect(sink),
+    close() {
+      certificates?.stop()
+      rpc.close()
+    },
+  }
+}
+
+/** News of hosts become peers; a link that breaks makes the underlay look after the host. The returned function ends it. */
+export function joinPeers(underlay: UnderlayPort, peers: Peers): () => void {
+  for (const host of underlay.members()) learn(peers, { type: 'joined', host })
+  const ends = [
+    underlay.on((notice) => learn(peers, notice)),
+    peers.watchLinks((node, _kind, state) => {
+      if (state === 'waiting') underlay.doubt(node)
+    }),
+  ]
+  return () => {
+    for (const end of ends) end()
+  }
+}
+
+function learn(peers: Peers, notice: UnderlayNotice): void {
+  switch (notice.type) {
+    case 'joined':
+    case 'alive':
+    case 'restarted':
+    case 'changed': {
+      const { id: node, state } = notice.host
+      const address = rpcAddressOf(notice.host)
+      if (state === 'left') return
+      if (address !== null) peers.join({ node, address })
+      if (state === 'alive') peers.alive(node)
+      return
+    }
+    case 'left':
+    case 'forgotten':
+      peers.forget(notice.host.id)
+  }
+}
+
+function tlsOptionsOf({ cert, key, ca }: Credentials): TlsOptions {
+  return { certificate: cert, key, authority: ca! }
+}
+
+function listenFailure(host: string, port: number, error: unknown): unknown {
+  const { code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
+  if (code !== 'EADDRINUSE') return error
+  const message = `Cannot listen on ${host}:${port} (rpc): another process uses it; change rpc.host or rpc.port`
+  return new BrokerError('UNAVAILABLE', message, { cause: error })
+}

@@ -1,0 +1,211 @@
+import { type ApiOptions, startApi } from '../api/index.ts'
+import { systemClock, systemRandom } from '../base/clock.ts'
+import type { ClusterClock } from '../base/cluster-clock.ts'
+import { type Health, healthFrom } from '../base/health.ts'
+import type { MetricSource } from '../base/metrics.ts'
+import { MqttServer } from '../mqtt/index.ts'
+import type { startPlugins } from './plugins.ts'
+import { brokerAccess } from './broker-access.ts'
+import { recordAddresses } from './data-dir/address-book.ts'
+import { waitForAdmission } from './cluster-admission.ts'
+import { ClusterNode, endWithoutCluster } from './cluster-node.ts'
+import { clusterRoutes } from './wiring/cluster-routes.ts'
+import type { Config } from '../config/index.ts'
+import type { ListenerInfo, RunningNode, ServingContext } from './contract.ts'
+import { endAfterDiskFailure, type OpenedEngine } from './engine.ts'
+import { ClockFile } from './data-dir/clock-file.ts'
+import { StoredIncarnations } from './data-dir/incarnations.ts'
+import { startMetrics } from './wiring/telemetry.ts'
+import { namingRoutes } from '../api/error-names.ts'
+import { apiTokens, mqttOptions } from './options.ts'
+import { openDesk } from './wiring/range-admin.ts'
+import { Names } from '../admin/node-names.ts'
+import { RangeNode } from './range-node.ts'
+import type { Replication } from '../kv/controller/rules.ts'
+import { startRebalance } from './wiring/rebalance.ts'
+import { matches } from '../cluster/roles.ts'
+import { nodeRoutes } from './wiring/routes.ts'
+import { type Services, startServices } from './services.ts'
+import { sparingLog } from '../telemetry/rate-limited-logger.ts'
+import { followRecords } from './wiring/tenants.ts'
+import { openTraffic } from './wiring/traffic-rules.ts'
+import { openUpkeep } from './wiring/maintenance.ts'
+import { hasStoredData } from './has-data.ts'
+
+// What `startRpc` would load by itself, later.
+import '../rpc/grpc/index.ts'
+
+/** For others to take over what this node leads, when it stops. */
+const DRAIN_MS_MAX = 3_000
+/** What follows the clients when it stops, where no other node answers: leases, links, gossip. */
+const REST_MS_MAX = 4_000
+
+export interface Assembly {
+  config: Config
+  context: ServingContext
+  plugins: Awaited<ReturnType<typeof startPlugins>>
+  served: OpenedEngine
+  /** What has started is added, with how it stops. */
+  stops: (() => Promise<void>)[]
+  stop(): Promise<void>
+}
+
+/** The cluster, then the services on their ranges, then the front end, last the HTTP side, and others are told. */
+export async function assemble({ config, context, plugins, served, stops, stop }: Assembly): Promise<RunningNode> {
+  const { log, hostId } = context
+  const { engine, lossy, settled } = served
+  const clock = openClusterClock(context, stops)
+  let connections = () => 0
+  let open: (ranges: RangeNode) => void = () => {}
+  const opened = new Promise<RangeNode>((resolve) => {
+    open = resolve
+  })
+  const cluster = await ClusterNode.start({
+    ...{ config, context, clock, random: systemRandom },
+    hasUserData: () => connections() > 0 || hasStoredData(engine),
+    dissolve: async () => (await opened).dissolve(),
+  })
+  stops.push(() => cluster.stop())
+  const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
+  stops.push(async () => stopRecording())
+
+  const fatal = (error: Error) => endAfterDiskFailure(error, context)
+  const ranges = new RangeNode({
+    ...{ cluster, engine, lossy, clock, random: systemRandom, log: cluster.naming(log), fatal },
+    ...{ hangMs: config.store.hangMs, clusterName: config.cluster.name },
+    banned: (error) => endWithoutCluster(error, context),
+    replication: replicationOf(config),
+  })
+  followRecords(ranges.meta, plugins.settings, log)
+  cluster.roster.isGone = (id) => ranges.meta.state.gone.has(id)
+  const clientsLog = sparingLog(cluster.naming(log), clock)
+  const services = startServices({
+    ...{ clock, hlc: clock.hlc, random: systemRandom, log: clientsLog, node: hostId, plugins, ranges },
+    matches: matches(config.node.roles),
+    incarnations: new StoredIncarnations(context.dataPath),
+    leases: ranges.leasePorts('inbox'),
+    others: {
+      peers: cluster.peers,
+      incarnation: cluster.incarnation,
+      watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
+      led: () => ranges.led('inbox'),
+      hasClients: config.node.roles.includes('mqtt'),
+    },
+  })
+  stops.push(() => services.stop())
+  ranges.start()
+  // The first batch that is synced holds what was given up.
+  if (lossy) void ranges.store.flushed().then(settled)
+  open(ranges)
+
+  const { balancer, routes: trafficRoutes } = openTraffic({ cluster, ranges, plugin: plugins.balancer, log })
+  const mqtt = config.node.roles.includes('mqtt')
+    ? new MqttServer(
+        { ...services.parts, ...plugins, balancer, clock, log: clientsLog, node: hostId },
+        mqttOptions(config),
+      )
+    : null
+  connections = () => mqtt?.connections ?? 0
+  const listening = (await mqtt?.start()) ?? []
+  // The API stops after the clients have left. A balancer that loses its health check would cut them first.
+  let stopApi = async () => {}
+  stops.push(() => stopApi())
+  stops.push(async () => mqtt?.stop(clientsMsMax(config)))
+  plugins.serve(brokerAccess(services.parts, clock))
+
+  const listeners = [...listening.map(({ name, type, address }) => ({ name, type, address })), ...ownListeners(cluster)]
+  const metrics: MetricSource[] = [...(mqtt === null ? [] : [mqtt]), services, plugins, ...cluster.sources]
+  const health = () => healthOf(services, cluster, ranges)
+  const status = () => ({
+    ...{ name: config.node.name, hostId, version: context.version, connections: connections() },
+    ...{ tags: config.node.tags, cluster: cluster.summary(), listeners, health: health() },
+    tolerance: ranges.readiness.tolerance(),
+  })
+  cluster.control.serve(status)
+  const { left, depart } = departureOf(cluster)
+  const desk = openDesk(cluster, ranges, { clock, log, depart })
+  const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
+  const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
+  const upkeep = openUpkeep({ ...parts, log, placesFor: rebalance.placesFor })
+  const routes = namingRoutes(
+    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...upkeep],
+    new Names(() => cluster.roster.list().members),
+  )
+  const { version } = context
+  // The API starts last, and its certificate metrics are pushed to InfluxDB too.
+  let apiMetrics: MetricSource | null = null
+  metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
+  const own = startMetrics({
+    ...{ config, version, cluster, services, events: plugins.events, health, sources: [...metrics], clock, log },
+  })
+  stops.push(async () => own.stop())
+  metrics.push(own)
+  const api = await startApi({
+    ...apiOptions(config),
+    ...{ clock: systemClock, log, health, routes, metrics },
+    handshakeLog: clientsLog,
+  })
+  apiMetrics = api.metrics
+  stopApi = () => api.stop()
+  listeners.push({ name: 'api', type: 'http', address: api.address })
+  cluster.announce(false)
+  desk.departure.start()
+  stops.push(async () => {
+    desk.departure.stop()
+    rebalance.stop()
+    cluster.control.serve(null)
+    cluster.announce(true)
+    await ranges.drain(DRAIN_MS_MAX)
+  })
+  return { listeners, health, metrics, admitted: () => waitForAdmission(cluster.underlay, ranges, clock), left, stop }
+}
+
+/** The clock of all parts of the node. What the calendar defines, such as a certificate's validity, uses `wallClock`. */
+function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['stops']): ClusterClock {
+  const file = new ClockFile(dataPath, systemClock, log)
+  stops.push(() => file.close())
+  return file.clock
+}
+
+/** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */
+function departureOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
+  let depart = () => {}
+  const left = new Promise<void>((resolve) => {
+    depart = () => {
+      cluster.leave()
+      resolve()
+    }
+  })
+  return { left, depart }
+}
+
+function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 'tokens' | 'probesOnly'> {
+  const { host, port, tls } = config.api
+  return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
+}
+
+function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): Health {
+  const { ready, reasons } = services.health()
+  const waiting = cluster.health()
+  const all = [...cluster.clocks(), ...waiting, ...reasons]
+  if (!ranges.keeper.draining) return healthFrom(ready && waiting.length === 0, all)
+  const drained = { part: 'node', message: 'It is drained: clients go to other nodes' }
+  return { ...healthFrom(false, [drained, ...all]), draining: true }
+}
+
+function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {
+  return [
+    { name: 'cluster', type: 'udp+tcp', address: addresses.gossip },
+    { name: 'rpc', type: 'grpc', address: addresses.rpc },
+  ]
+}
+
+/** So long a stop may wait for clients' sessions to be given up, and still end in time whatever other nodes do. */
+function clientsMsMax({ node }: Config): number {
+  const stopMsMax = node.stopSecondsMax * 1_000
+  return Math.max(stopMsMax / 4, stopMsMax - DRAIN_MS_MAX - REST_MS_MAX)
+}
+
+function replicationOf({ dist, inbox, retain }: Config): Replication {
+  return { dist: dist.replicas, inbox: inbox.replicas, retain: retain.replicas }
+}

@@ -1,0 +1,43 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { HostId } from '../../base/ids.ts'
+import type { MoveOrder, MqttServer } from '../../mqtt/index.ts'
+import type { Plugins } from '../plugins.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import { Everywhere } from '../../rpc/broadcast.ts'
+import type { Config } from '../../config/index.ts'
+import { eventLevel, type LeveledLogger } from '../../telemetry/logging.ts'
+import { Names } from '../../admin/node-names.ts'
+import type { RangeNode } from '../range-node.ts'
+import { Drain } from '../../admin/maintenance/drain.ts'
+import { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import { upkeepRoutes } from '../../api/v1/maintenance.ts'
+
+export interface UpkeepParts {
+  config: Config
+  cluster: ClusterNode
+  ranges: RangeNode
+  /** Null: this node serves no clients. */
+  mqtt: MqttServer | null
+  plugins: Plugins
+  placesFor(node: HostId): Promise<MoveOrder['to'] | null>
+  log: LeveledLogger
+}
+
+/** What operators do to nodes that stay: this one's part in it, and the routes. */
+export function openUpkeep({ config, cluster, ranges, mqtt, plugins, placesFor, log }: UpkeepParts): ApiRoute[] {
+  const { control } = cluster
+  const members = () => cluster.roster.list().members
+  const everywhere = new Everywhere(control, members, null)
+  const names = new Names(members)
+  const levels = new LogLevels({
+    ...{ control, everywhere, names, log, configured: config.log.level },
+    changed: (level) => plugins.logEvents(eventLevel(level)),
+  })
+  const drain = new Drain({
+    ...{ control, names, placesFor, log, keeper: ranges.keeper, mover: mqtt?.mover ?? null },
+    quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
+    announce: (draining) => cluster.announce(draining),
+    ...{ connections: () => mqtt?.connections ?? 0, perSecond: config.mqtt.rebalance.perSecond },
+  })
+  return upkeepRoutes(levels, drain)
+}

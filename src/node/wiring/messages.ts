@@ -1,0 +1,53 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { Clock } from '../../base/clock.ts'
+import { type MqttParts, Retainer } from '../../mqtt/index.ts'
+import type { EventBus, SettingsSource } from '../../plugin/index.ts'
+import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
+import { Publisher } from '../../admin/messages/publisher.ts'
+import { publishForOthers, Relay, type RelayParts, withClients } from '../../admin/messages/relay.ts'
+import { Retained } from '../../admin/messages/retained.ts'
+import { retainedRoutes } from '../../api/v1/retained.ts'
+import { publishRoutes } from '../../api/v1/messages.ts'
+import { messageBodyBytes } from '../../admin/messages/dto.ts'
+
+export interface MessagesParts {
+  services: Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'>
+  settings: SettingsSource
+  events: EventBus
+  clock: Clock
+  /** Largest packet that this node takes from a client. */
+  packetBytesMax: number
+  /** Of this node. */
+  roles: readonly string[]
+  cluster: RelayParts
+}
+
+/** Messages for those who are no clients: published, shown and cleared over HTTP, on any node. */
+export function messageRoutes({
+  services,
+  settings,
+  events,
+  clock,
+  packetBytesMax,
+  roles,
+  cluster,
+}: MessagesParts): ApiRoute[] {
+  const { router, table, retain, hlc, traffic } = services
+  const { quotas } = table
+  const publisher = new Publisher({ router, settings, traffic, quotas, hlc, clock, packetBytesMax })
+  const retainer = new Retainer({ retain, settings, traffic, quotas, events })
+  const retained = new Retained({ retain, retainer, events, publisher, clock })
+  const hasClients = roles.includes('mqtt')
+  if (hasClients) publishForOthers(cluster.control, publisher)
+  const live = new LiveMessages({
+    table,
+    retain,
+    clock,
+    elsewhere: hasClients ? null : () => withClients(cluster.members()),
+  })
+  const bodyBytesMax = messageBodyBytes(packetBytesMax)
+  return [
+    ...publishRoutes(hasClients ? publisher : new Relay(cluster), live, bodyBytesMax),
+    ...retainedRoutes(retained, bodyBytesMax),
+  ]
+}

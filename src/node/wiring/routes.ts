@@ -1,0 +1,54 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MqttServer } from '../../mqtt/index.ts'
+import type { Plugins } from '../plugins.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import type { Config } from '../../config/index.ts'
+import { messageRoutes } from './messages.ts'
+import type { RangeNode } from '../range-node.ts'
+import { type Desk, rangeRoutes } from '../../api/v1/ranges.ts'
+import type { Services } from '../services.ts'
+import { sessionRoutes } from './sessions.ts'
+import { tenantRoutes } from './tenants.ts'
+
+export interface RouteParts {
+  config: Config
+  cluster: ClusterNode
+  ranges: RangeNode
+  desk: Desk
+  services: Services
+  plugins: Plugins
+  /** Null: this node serves no clients. */
+  mqtt: MqttServer | null
+  clock: Clock
+  log: Logger
+}
+
+/** What this node answers below `/api/v1`, area by area. */
+export function nodeRoutes(parts: RouteParts): ApiRoute[] {
+  const { config, cluster, ranges, desk, services, plugins, mqtt, clock, log } = parts
+  const { settings, events, quotas } = plugins
+  const { packetBytesMax } = config.mqtt.limits
+  return [
+    ...rangeRoutes(desk),
+    ...messageRoutes({
+      services: services.parts,
+      ...{ settings, events, clock, packetBytesMax, roles: config.node.roles },
+      cluster: { control: cluster.control, members: () => cluster.roster.list().members },
+    }),
+    ...tenantRoutes({
+      ranges,
+      settings,
+      quotas,
+      retain: services.parts.retain,
+      cluster,
+      limits: config.mqtt.limits,
+      log,
+    }),
+    ...sessionRoutes({
+      ...{ cluster, mqtt, services, settings, events, clock, roles: config.node.roles },
+      heard: () => ranges.tidings.ranges(),
+    }),
+  ]
+}

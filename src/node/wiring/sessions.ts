@@ -1,0 +1,64 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { Clock } from '../../base/clock.ts'
+import { systemRandom } from '../../base/clock.ts'
+import { type MqttServer, StoredSubscriptions } from '../../mqtt/index.ts'
+import type { EventBus, SettingsSource } from '../../plugin/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import { Everywhere } from '../../rpc/broadcast.ts'
+import { Names } from '../../admin/node-names.ts'
+import type { HeardRange } from '../../kv/controller/store-reports.ts'
+import { matches } from '../../cluster/roles.ts'
+import type { Services } from '../services.ts'
+import { answerForSessions } from '../../admin/sessions/rpc-handlers.ts'
+import { awaySubscriptions } from '../../admin/sessions/offline-subscriptions.ts'
+import { Explain } from '../../admin/sessions/explain.ts'
+import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
+import { Sessions } from '../../admin/sessions/sessions.ts'
+import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
+import { TenantLister } from '../../admin/sessions/tenant-list.ts'
+import { TopClients } from '../../admin/sessions/top.ts'
+import { Traces } from '../../admin/sessions/traces.ts'
+import { watchRoutes } from '../../api/v1/diagnostics.ts'
+
+export interface SessionParts {
+  cluster: ClusterNode
+  /** Null: this node serves no clients, and asks those that do. */
+  mqtt: MqttServer | null
+  services: Services
+  /** What leaders told of ranges. */
+  heard(): readonly HeardRange[]
+  /** `node.roles` of this node. */
+  roles: readonly string[]
+  settings: SettingsSource
+  events: EventBus
+  clock: Clock
+}
+
+/** The operator's side of clients, on one node. */
+export function sessionRoutes(parts: SessionParts): ApiRoute[] {
+  const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
+  const { control, roster } = cluster
+  const { dist, inbox, routes, table } = services.parts
+  const open = mqtt?.sessions ?? null
+  const members = () => roster.list().members
+  const names = new Names(members)
+  const everywhere = new Everywhere(control, members, 'mqtt')
+  answerForSessions(control, open)
+  const sessions = new Sessions({ everywhere, names, inbox, clock })
+  const here = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
+  const stored = awaySubscriptions(here, control, everywhere)
+  const subscriptions = new SessionSubscriptions({ sessions, inbox, stored, clock })
+  const explain = new Explain({
+    ...{ control, everywhere, names, inbox, dist: matches(roles) ? dist : null },
+    heard: () => heard().filter(({ descriptor }) => descriptor.service === 'inbox'),
+  })
+  const all = new Everywhere(control, members, null)
+  const traces = new Traces({ control, everywhere: all, sessions: open, events, clock, random: systemRandom })
+  const top = new TopClients(control, everywhere, open)
+  const tenants = new TenantLister({ control, everywhere: all, sessions, services, settings })
+  return [
+    tenantsRoute(tenants),
+    ...clientRoutes(sessions, subscriptions),
+    ...watchRoutes({ explain, traces, top, clock }),
+  ]
+}

@@ -1,0 +1,88 @@
+import { EventLoopDelay, MetricReader } from '../../api/index.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { Health } from '../../base/health.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { EventBus } from '../../plugin/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import type { Config } from '../../config/index.ts'
+import { httpEnvironment } from '../http-environment.ts'
+import type { Services } from '../services.ts'
+import { figuresOf } from '../../telemetry/node-stats.ts'
+import { InfluxPush } from '../../telemetry/influx.ts'
+import { SysPublisher } from '../../telemetry/sys-publisher.ts'
+
+export interface MetricsParts {
+  config: Config
+  version: string
+  cluster: ClusterNode
+  services: Services
+  events: EventBus
+  health(): Health
+  /** What /metrics shows. */
+  sources: readonly MetricSource[]
+  clock: Clock
+  log: Logger
+}
+
+/** Tells this node's figures to those who do not ask for them; gives those of the node as a whole. */
+export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void } {
+  const { config, version, cluster, services, clock, log } = parts
+  const { router, hlc, traffic } = services.parts
+  const startedMs = clock.monotonic()
+  const figures = () => {
+    return figuresOf(
+      { traffic, stored: services.stored, events: parts.events },
+      (clock.monotonic() - startedMs) / 1_000,
+    )
+  }
+  const sys = new SysPublisher({
+    ...{ options: config.mqtt.sys, version, figures, control: cluster.control, router, hlc, clock, log },
+    members: () => cluster.roster.list().members,
+  })
+  sys.start()
+  const own = { collect: (sink: MetricSink) => collectNode(sink, version, parts.health()) }
+  const influx = startInflux(parts, own)
+  return {
+    collect: (sink) => {
+      own.collect(sink)
+      influx?.collect(sink)
+    },
+    stop: () => {
+      sys.stop()
+      influx?.stop()
+    },
+  }
+}
+
+function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { stop(): void }) | null {
+  const { config, clock, log } = parts
+  const { url, ...options } = config.metrics.influx
+  if (url === null) return null
+  // Of its own: it tells of the time since it was read last.
+  const delay = new EventLoopDelay()
+  delay.start()
+  const reader = new MetricReader([delay, own, ...parts.sources], log)
+  const push = new InfluxPush({
+    options: { url, ...options },
+    node: config.node.name,
+    reader,
+    clock,
+    log,
+    http: httpEnvironment(),
+  })
+  push.start()
+  return {
+    collect: (sink) => push.collect(sink),
+    stop: () => {
+      push.stop()
+      delay.stop()
+    },
+  }
+}
+
+function collectNode(sink: MetricSink, version: string, { ready, degraded }: Health): void {
+  sink.gauge('flockmq_node_info', '1, with the version that runs.', 1, { version })
+  sink.gauge('flockmq_node_ready', '1 while this node is ready, as /readyz says.', ready ? 1 : 0)
+  sink.gauge('flockmq_node_degraded', '1 while this node is ready but impaired, as /readyz says.', degraded ? 1 : 0)
+}

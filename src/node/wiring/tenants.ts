@@ -1,0 +1,35 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { Quotas, SettingsSource } from '../../plugin/index.ts'
+import type { NodeLimits } from '../../tenant/settings-warnings.ts'
+import type { Retain } from '../../retain/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import { Everywhere } from '../../rpc/broadcast.ts'
+import type { RangeNode } from '../range-node.ts'
+import { answerForQuotas, QuotaDesk } from '../../admin/tenants/quota-admin.ts'
+import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
+import { SettingsDesk } from '../../admin/tenants/settings-admin.ts'
+
+export { followRecords } from '../../admin/tenants/records.ts'
+
+export interface TenantParts {
+  ranges: RangeNode
+  settings: SettingsSource
+  quotas: Quotas
+  retain: Retain
+  cluster: Pick<ClusterNode, 'control' | 'roster'>
+  limits: NodeLimits
+  log: Logger
+}
+
+/** The operator's side of tenants, on one node. */
+export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
+  const { metaRanges: meta, meta: observer } = ranges
+  const { control, roster } = cluster
+  answerForQuotas(control, quotas)
+  const everywhere = new Everywhere(control, () => roster.list().members, null)
+  return [
+    ...settingsRoutes(new SettingsDesk({ meta, state: () => observer.state, settings, limits, log })),
+    quotaRoute(new QuotaDesk({ everywhere, settings, retain })),
+  ]
+}

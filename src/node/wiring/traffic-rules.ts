@@ -1,0 +1,33 @@
+import type { ApiRoute } from '../../api/index.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { BalancerPlugin } from '../../plugin/index.ts'
+import { ServiceDirectory } from '../../rpc/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import { Names } from '../../admin/node-names.ts'
+import type { RangeNode } from '../range-node.ts'
+import { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
+import { followRules } from '../../admin/traffic-rules/records.ts'
+import { trafficRoutes } from '../../api/v1/traffic-rules.ts'
+import { TrafficBalancer } from '../../admin/traffic-rules/traffic-balancer.ts'
+
+export interface TrafficParts {
+  cluster: ClusterNode
+  ranges: RangeNode
+  /** The user's own. */
+  plugin: BalancerPlugin
+  log: Logger
+}
+
+/** Traffic rules on one node: `balancer` applies them to clients that connect. */
+export function openTraffic({ cluster, ranges, plugin, log }: TrafficParts): {
+  balancer: BalancerPlugin
+  routes: ApiRoute[]
+} {
+  const directory = new ServiceDirectory(cluster.registry, 'mqtt')
+  followRules(ranges.meta, directory, log)
+  const names = new Names(() => cluster.roster.list().members)
+  return {
+    balancer: new TrafficBalancer({ directory, plugin, tags: cluster.tags }),
+    routes: trafficRoutes(new TrafficDesk({ meta: ranges.metaRanges, directory, names, log })),
+  }
+}

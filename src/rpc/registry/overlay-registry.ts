@@ -1,0 +1,100 @@
+import type { HostId } from '../../base/ids.ts'
+import type { Agent, AgentMember, Overlay } from '../../cluster/overlay/index.ts'
+import type { Metadata, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { ServiceInstance, ServiceRegistry } from './contract.ts'
+import { rpcAddressOf } from '../../cluster/member-metadata.ts'
+
+interface Service {
+  agent: Agent
+  /** Null: something changed since. */
+  instances: readonly ServiceInstance[] | null
+}
+
+/**
+ * Instances of services as members of agents of the overlay: one agent a service, one instance a node. An instance is
+ * gone with its node; its address is what the node's host tells.
+ */
+export class OverlayRegistry implements ServiceRegistry {
+  readonly #overlay: Overlay
+  readonly #underlay: UnderlayPort
+  readonly #services = new Map<string, Service>()
+  readonly #unwatch: () => void
+
+  constructor(overlay: Overlay, underlay: UnderlayPort) {
+    this.#overlay = overlay
+    this.#underlay = underlay
+    this.#unwatch = underlay.on((notice) => {
+      if (notice.type !== 'changed') return
+      for (const service of this.#services.values()) service.instances = null
+    })
+  }
+
+  instances(service: string): readonly ServiceInstance[] {
+    const known = this.#service(service)
+    known.instances ??= known.agent
+      .members()
+      .map((member) => this.#instance(service, member))
+      .filter((instance) => instance !== null)
+    return known.instances
+  }
+
+  /** The own instance; it replaces the one before. */
+  announce(instance: ServiceInstance): void {
+    this.#service(instance.service).agent.join(metadataOf(instance))
+  }
+
+  stop(): void {
+    this.#unwatch()
+  }
+
+  #service(name: string): Service {
+    const known = this.#services.get(name)
+    if (known !== undefined) return known
+    const service: Service = { agent: this.#overlay.agent(name), instances: null }
+    service.agent.watch(() => {
+      service.instances = null
+    })
+    this.#services.set(name, service)
+    return service
+  }
+
+  /** Null: it cannot be reached, or what it tells is not understood. */
+  #instance(service: string, { host, metadata }: AgentMember): ServiceInstance | null {
+    const { self } = this.#underlay
+    const record = host === self.id ? self : this.#underlay.member(host)
+    const address = record === null ? null : rpcAddressOf(record)
+    return address === null ? null : instanceOf(service, host, address, metadata)
+  }
+}
+
+export function metadataOf({ id, version, tags, reference, weight, draining, load }: ServiceInstance): Metadata {
+  return new Map([
+    ['id', id],
+    ['version', version],
+    ['tags', tags.join('\n')],
+    ['reference', reference ?? ''],
+    ['weight', String(weight)],
+    ['draining', String(draining)],
+    ['load', String(load)],
+  ])
+}
+
+export function instanceOf(service: string, node: HostId, address: string, metadata: Metadata): ServiceInstance | null {
+  const id = metadata.get('id')
+  if (id === undefined) return null
+  return {
+    ...{ service, id, node, address },
+    version: metadata.get('version') ?? '',
+    tags: (metadata.get('tags') ?? '').split('\n').filter((tag) => tag !== ''),
+    reference: metadata.get('reference') || null,
+    weight: numberOf(metadata.get('weight'), 1),
+    draining: metadata.get('draining') === 'true',
+    load: numberOf(metadata.get('load'), 0),
+  }
+}
+
+/** What is no number from 0 up counts as not told. */
+function numberOf(text: string | undefined, absent: number): number {
+  const value = Number(text)
+  return text !== undefined && text !== '' && Number.isFinite(value) && value >= 0 ? value : absent
+}

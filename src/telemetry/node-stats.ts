@@ -1,0 +1,82 @@
+import type { TenantTraffic } from '../mqtt/index.ts'
+import type { EventBus } from '../plugin/index.ts'
+import type { Services } from '../node/services.ts'
+
+/** What one node tells of itself for sums over the cluster: what it has now, and what it has counted since its start. */
+export interface Figures {
+  uptimeSeconds: number
+  connections: number
+  connects: number
+  /** Persistent sessions, and those of them that are connected, in the ranges that this node leads. */
+  sessions: number
+  attached: number
+  queuedMessages: number
+  queuedBytes: number
+  retained: number
+  transientSubscriptions: number
+  inFlight: number
+  bytesReceived: number
+  bytesSent: number
+  messagesReceived: number
+  messagesSent: number
+  messageBytesReceived: number
+  messageBytesSent: number
+  dropped: number
+}
+
+export interface FigureParts {
+  traffic: TenantTraffic
+  stored: Services['stored']
+  events: EventBus
+}
+
+export function figuresOf({ traffic, stored, events }: FigureParts, uptimeSeconds: number): Figures {
+  const { inbox, retain } = stored()
+  let dropped = 0
+  events.drops.forEach((_tenant, _reason, count) => {
+    dropped += count
+  })
+  return {
+    uptimeSeconds: Math.floor(uptimeSeconds),
+    connections: traffic.sum((each) => each.connections),
+    connects: traffic.sum((each) => each.connects),
+    sessions: inbox.sessions,
+    attached: inbox.attached,
+    queuedMessages: inbox.queuedMessages,
+    queuedBytes: inbox.queuedBytes,
+    retained: retain.topics,
+    transientSubscriptions: traffic.sum((each) => each.subscriptions),
+    inFlight: traffic.sum((each) => each.inFlight),
+    bytesReceived: traffic.sum((each) => each.bytesRead),
+    bytesSent: traffic.sum((each) => each.bytesWritten),
+    messagesReceived: traffic.sum((each) => total(each.received)),
+    messagesSent: traffic.sum((each) => total(each.sent)),
+    messageBytesReceived: traffic.sum((each) => total(each.receivedBytes)),
+    messageBytesSent: traffic.sum((each) => total(each.sentBytes)),
+    dropped,
+  }
+}
+
+const NAMES = Object.keys({
+  ...{ uptimeSeconds: 0, connections: 0, connects: 0, sessions: 0, attached: 0, queuedMessages: 0, queuedBytes: 0 },
+  ...{ retained: 0, transientSubscriptions: 0, inFlight: 0, bytesReceived: 0, bytesSent: 0, messagesReceived: 0 },
+  ...{ messagesSent: 0, messageBytesReceived: 0, messageBytesSent: 0, dropped: 0 },
+} satisfies Figures) as (keyof Figures)[]
+
+/** As another node told them; what an older version does not tell counts nothing. */
+export function readFigures(told: object): Figures {
+  const given = told as Readonly<Record<string, unknown>>
+  const value = (name: string) => (Number.isFinite(given[name]) ? (given[name] as number) : 0)
+  return Object.fromEntries(NAMES.map((name) => [name, value(name)])) as unknown as Figures
+}
+
+/** Of the whole cluster, which is as old as its oldest node. */
+export function sumOf(nodes: readonly Figures[]): Figures {
+  const sums = NAMES.map((name) => [name, nodes.reduce((sum, figures) => sum + figures[name], 0)])
+  const uptimeSeconds = Math.max(0, ...nodes.map((figures) => figures.uptimeSeconds))
+  return { ...(Object.fromEntries(sums) as Figures), uptimeSeconds }
+}
+
+function total(byQos: readonly number[]): number {
+  return byQos[0]! + byQos[1]! + byQos[2]!
+}

@@ -1,0 +1,83 @@
+import { expect, test } from 'vitest'
+import type { HostId } from '../../../src/base/ids.ts'
+import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import { Everywhere } from '../../../src/rpc/broadcast.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
+import { Names } from '../../../src/admin/node-names.ts'
+import { Drain } from '../../../src/admin/maintenance/drain.ts'
+import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
+import { recordingLogger } from '../../plugin/helpers.ts'
+
+const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
+  return { name, id: `id-${name}`, state: i === 2 ? 'dead' : 'alive', self: i === 0, roles: ['dist'] }
+}) as unknown as Member[]
+
+/** Two nodes that live, whose questions reach each other. */
+function flock() {
+  const answerers = new Map<string, Map<string, Answerer>>()
+  const names = new Names(() => MEMBERS)
+  return MEMBERS.slice(0, 2).map(({ id }) => {
+    const own = new Map<string, Answerer>()
+    answerers.set(id, own)
+    const control = {
+      handle: (ask: string, answerer: Answerer) => void own.set(ask, answerer),
+      ask: async (to: HostId, question: Question) => answerers.get(to)!.get(question.ask)!(question),
+    } as unknown as Control
+    const log = { ...recordingLogger(), level: 'info' }
+    const everywhere = new Everywhere(control, () => MEMBERS, null)
+    const done: unknown[] = []
+    const levels = new LogLevels({
+      control,
+      everywhere,
+      names,
+      log,
+      configured: 'info',
+      changed: (level) => done.push(level),
+    })
+    const keeper = {
+      ...{ draining: false, leadersToGive: 2 },
+      drain: async () => void (keeper.draining = true),
+      endDrain: () => void (keeper.draining = false),
+    }
+    const mover = { empty: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
+    const drain = new Drain({
+      ...{ control, names, keeper, log, mover: mover as never, connections: () => 5, perSecond: 50 },
+      announce: (draining) => void done.push(draining ? 'away' : 'back'),
+      placesFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
+    })
+    return { levels, log, drain, done }
+  })
+}
+
+test('the log of one node or of all says more, and as much as configured again', async () => {
+  const [one, two] = flock()
+  const silent = [{ node: 'n3', error: 'it is dead' }]
+  expect(await one!.levels.set({ level: 'debug', node: 'n2' })).toEqual({
+    ...{ nodes: [{ node: 'n2', level: 'debug', configured: 'info' }], silent: [] },
+  })
+  expect([one!.log.level, two!.log.level]).toEqual(['info', 'debug'])
+  expect([one!.done, two!.done]).toEqual([[], ['debug']])
+  expect(two!.log.lines).toMatchObject([{ fields: { from: 'info', to: 'debug' } }])
+  expect(await one!.levels.set({ level: 'error', node: null })).toMatchObject({ silent })
+  expect([one!.log.level, two!.log.level]).toEqual(['error', 'error'])
+  await two!.levels.set({ level: null, node: null })
+  const both = ['n1', 'n2'].map((node) => ({ node, level: 'info', configured: 'info' }))
+  expect(await one!.levels.list()).toEqual({ nodes: both, silent })
+  await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('There is no node "n9"')
+})
+
+test('whichever node is asked, the one that is named is drained, and served from again', async () => {
+  const [one, two] = flock()
+  const left = { connections: 5, leaders: 2 }
+  expect(await one!.drain.begin('n2', 7)).toEqual({ node: 'n2', id: 'id-n2', draining: true, ...left })
+  const to = [{ reference: 'n1:1883', count: 5 }]
+  expect([one!.done, two!.done]).toEqual([[], ['away', { perSecond: 7, to }]])
+  expect(await two!.drain.begin('id-n2', null)).toMatchObject({ node: 'n2' })
+  expect(two!.done.at(-1)).toEqual({ perSecond: 50, to })
+  expect((await one!.drain.info('n1')).draining).toBe(false)
+  expect(await one!.drain.cancel('n2')).toMatchObject({ draining: false })
+  expect(two!.done.slice(-2)).toEqual(['reopen', 'back'])
+  const refusal = 'Cannot drain n1: no other node that is ready could serve its clients'
+  await expect(two!.drain.begin('id-n1', null)).rejects.toThrow(refusal)
+  await expect(one!.drain.begin('n2', 0)).rejects.toThrow('"perSecond" must be an integer from 1')
+})

@@ -1,0 +1,120 @@
+import { expect, test, vi } from 'vitest'
+import type { InboxId, TenantId } from '../../../src/base/ids.ts'
+import type { Dist, TopicEntry } from '../../../src/dist/index.ts'
+import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
+import { formatExplanation } from '../../../src/cli/commands/explain.ts'
+import type { HeardRange } from '../../../src/kv/controller/store-reports.ts'
+import { Explain } from '../../../src/admin/sessions/explain.ts'
+import { flock } from './local-cluster.ts'
+
+const acme = 'acme' as TenantId
+const bytes = (text: string) => new TextEncoder().encode(text)
+
+/** Nodes of which the first matches; stored clients whose names begin with `x` have no quorum. */
+function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
+  const nodes = flock('n1', 'n2')
+  const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], ...entry })
+  const dist = { isSure: () => sure, match } as unknown as Dist
+  const inbox = {
+    head: async ({ inbox: client }: InboxKey) => {
+      if (client.startsWith('x')) throw new Error('no quorum')
+      return { queuedMessages: 3, queuedBytes: 2048, node: client === 'here' ? 'id-n1' : null } as InboxHead
+    },
+    queued: async ({ tenant }: InboxKey, msMax?: number) => {
+      if (tenant === acme) return { messages: 7, bytes: 70 }
+      // A range without a leader keeps those waiting who do not say how long they would.
+      return msMax === undefined ? new Promise(() => {}) : Promise.reject(new Error('no leader'))
+    },
+  } as unknown as Inbox
+  const heard = () =>
+    [
+      { descriptor: { id: 'inbox-1', end: bytes('acme\0m') }, leader: 'id-n1' },
+      { descriptor: { id: 'inbox-2', start: bytes('acme\0m') }, leader: 'id-n2' },
+    ] as unknown as HeardRange[]
+  for (const { control } of nodes) {
+    control.handle('subscribers', ({ filters }) => ({
+      subscribers: (filters as string[]).map(() => ({ total: clients.length, clients: clients.slice(0, 2) })),
+    }))
+  }
+  const explains = nodes.map(({ control, everywhere, names }, index) => {
+    return new Explain({ control, everywhere, names, inbox, heard, dist: index === 0 ? dist : null })
+  })
+  return { nodes, explains }
+}
+
+const subscription = (filter: string) => {
+  return { filter, qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+}
+const stored = (inbox: string, ...filters: string[]) => {
+  const merged = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionIds: [] } as const
+  return { ...merged, inbox: inbox as InboxId, incarnation: 1, subscriptions: filters.map(subscription) }
+}
+
+test('a topic goes to clients, sessions, groups and plugins; each says by which filter, and where it waits', async () => {
+  const { explains } = world(
+    {
+      nodes: [{ node: 'id-n2', filters: ['a/+', '#'] }],
+      inboxes: [stored('here', 'a/b'), stored('zoe', 'a/#', 'a/b'), stored('x1', 'a/b')],
+      groups: [
+        {
+          ...{ group: 'g', filter: 'a/b', ordered: false },
+          members: [
+            { kind: 'node', node: 'id-n1', count: 2 },
+            { kind: 'inbox', inbox: 's' as InboxId, incarnation: 1 },
+          ],
+        },
+      ],
+      plugins: [{ broker: 'kafka', receiver: 'r', filter: 'a/b', incarnation: 1 }],
+    },
+    { clients: ['', 'b', 'c'] },
+  )
+  const explanation = await explains[0]!.topic(acme, 'a/b')
+  expect(explanation).toMatchObject({ topic: 'a/b', node: 'n1', complete: true, more: 0, silent: [] })
+  expect(formatExplanation(explanation)).toBe(
+    [
+      'FILTER  GOES TO                           WHERE           QUEUED    BYTES  RANGE    LEADER',
+      'a/+     (reader over HTTP), b and 1 more  n2                   -        -  -        -',
+      '#       (reader over HTTP), b and 1 more  n2                   -        -  -        -',
+      'a/b     here                              n1                   3  2.0 KiB  inbox-1  n1',
+      'a/#     zoe                               offline              3  2.0 KiB  inbox-2  n2',
+      'a/b     zoe                               offline              3  2.0 KiB  inbox-2  n2',
+      'a/b     x1                                offline              -        -  inbox-2  n2',
+      'a/b     one of group g                    n1 (2), stored       7     70 B  inbox-1  n1',
+      'a/b     plugin kafka: r                   -                    -        -  -        -',
+      '',
+    ].join('\n'),
+  )
+})
+
+test('who has no table asks a node that has one', async () => {
+  const { nodes, explains } = world({ inboxes: [stored('here', 'a')] })
+  expect(await explains[1]!.topic(acme, 'a')).toMatchObject({ node: 'n1', receivers: [{ client: 'here' }] })
+  nodes[0]!.up = false
+  await expect(explains[1]!.topic(acme, 'a')).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+})
+
+test('a queue without a leader and a node that hangs leave the rest to be told', async () => {
+  const members = [{ kind: 'inbox', inbox: 's' as InboxId, incarnation: 1 }] as const
+  const { nodes, explains } = world({
+    nodes: [{ node: 'id-n2', filters: ['a'] }],
+    groups: [{ group: 'g', filter: 'a', ordered: false, members }] as unknown as TopicEntry['groups'],
+  })
+  const [outer, inner] = [vi.spyOn(nodes[1]!.control, 'ask'), vi.spyOn(nodes[0]!.control, 'ask')]
+  const { receivers } = await explains[1]!.topic('other' as TenantId, 'a')
+  expect(receivers[1]).toMatchObject({ kind: 'group', queuedMessages: null })
+  // Who asks waits longer than who is asked does for others.
+  expect(outer.mock.calls[0]![2]).toBeGreaterThan(inner.mock.calls[0]![2]!)
+})
+
+test('what may be missing is said', async () => {
+  const filters = Array.from({ length: 130 }, (_, i) => `a/${i}`)
+  const many = world({ nodes: [{ node: 'id-n2', filters }] }, { sure: false })
+  many.nodes[1]!.up = false
+  const explanation = await many.explains[0]!.topic(acme, 'a')
+  expect(explanation).toMatchObject({ complete: false, more: 30, silent: [{ node: 'n2' }] })
+  expect(explanation.receivers[0]).toEqual({ kind: 'clients', filter: 'a/0', node: 'n2', total: null, clients: [] })
+  const text = formatExplanation(explanation)
+  expect(text).toContain('\n30 more are not shown.\nNode n1 has no match lease now')
+  expect(text).toContain('node n2 did not answer: it is away\n')
+  expect(formatExplanation(await world({}).explains[0]!.topic(acme, 'a\x1b[2J'))).toBe('Nobody gets a\\u{1b}[2J.\n')
+})

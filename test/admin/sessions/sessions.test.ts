@@ -1,0 +1,50 @@
+import { expect, test } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import type { Inbox } from '../../../src/inbox/index.ts'
+import type { StoredSubscriptions } from '../../../src/mqtt/index.ts'
+import { Sessions } from '../../../src/admin/sessions/sessions.ts'
+import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
+import { World } from '../../sim/world.ts'
+import { flock } from './local-cluster.ts'
+
+const acme = 'acme' as TenantId
+
+test('who is connected is shown while what is stored has no leader; of others nobody says that they are not there', async () => {
+  const nodes = flock('n1', 'n2')
+  for (const { control } of nodes) {
+    control.handle('session', ({ client }) => {
+      const session = { client, protocol: 5, persistent: true, connectedAtMs: 1, subscriptions: 2 }
+      return { session: client === 'here' ? session : null }
+    })
+  }
+  const head = () => Promise.reject(new BrokerError('NO_QUORUM', 'Cannot read in time: no leader'))
+  const { everywhere, names } = nodes[0]!
+  const { clock } = new World({ seed: 1 })
+  const sessions = new Sessions({ everywhere, names, clock, inbox: { head } as unknown as Inbox })
+  expect(await sessions.one(acme, 'here')).toMatchObject({ state: 'online', subscriptions: 2, queuedMessages: null })
+  await expect(sessions.one(acme, 'away')).rejects.toMatchObject({ code: 'NO_QUORUM' })
+})
+
+test('what a node does for a client may take long while another one hangs, and is told as it is', async () => {
+  const nodes = flock('n1', 'n2', 'n3')
+  for (const [index, { control }] of nodes.entries()) {
+    control.handle('session', () => ({ session: index === 1 ? { client: 'a', connectedAtMs: 1 } : null }))
+    control.handle('session-subscribe', () => ({ reasonCode: index === 1 ? 1 : null }))
+    control.handle('session-end', () => ({ ended: index === 1 }))
+  }
+  nodes[1]!.takesMs = { 'session-subscribe': 6_000, 'session-end': 6_000 }
+  nodes[2]!.up = false
+  const { everywhere, names } = nodes[0]!
+  const { clock } = new World({ seed: 1 })
+  const inbox = { head: async () => ({ connection: 1 }) } as unknown as Inbox
+  const sessions = new Sessions({ everywhere, names, clock, inbox })
+  const subscriptions = new SessionSubscriptions({ sessions, inbox, clock, stored: {} as StoredSubscriptions })
+  const options = { noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
+  const wish = { filter: 'x', qos: 1, ...options } as const
+  expect(await subscriptions.add(acme, 'a', wish)).toMatchObject({ filter: 'x', qos: 1 })
+  const end = { remove: false, elsewhere: null }
+  expect(await sessions.end(acme, 'a', end)).toEqual({ client: 'a', disconnected: true, removed: false })
+  nodes[1]!.takesMs = { 'session-end': 60_000 }
+  await expect(sessions.end(acme, 'a', end)).rejects.toThrow('connected to node n2, which may do it later, or not')
+})

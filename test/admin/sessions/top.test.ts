@@ -1,0 +1,93 @@
+import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { type BusyQuery, findBusy } from '../../../src/mqtt/connection/top-clients.ts'
+import type { Connection } from '../../../src/mqtt/connection/connection.ts'
+import type { FrontEnd } from '../../../src/mqtt/connection/context.ts'
+import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import type { OpenSessions } from '../../../src/mqtt/index.ts'
+import { formatTop } from '../../../src/cli/commands/top.ts'
+import { TopClients } from '../../../src/admin/sessions/top.ts'
+import { World } from '../../sim/world.ts'
+import { flock } from './local-cluster.ts'
+
+const acme = 'acme' as TenantId
+
+/** A front end whose connections are figures. */
+function front(...clients: [tenant: string, clientId: string][]) {
+  const sim = new World({ seed: 1 })
+  const connections = clients.map(([tenant, clientId]) => {
+    const output = { writtenBytes: 1_000 }
+    return { tenant, clientId, readBytes: 1_000, lostMessages: 1_000, heldBytes: 0, output } as unknown as Connection
+  })
+  const traffic = new Map(clients.map(([tenant]) => [tenant, new Traffic()]))
+  const parts = {
+    ...{ clock: sim.clock, defer: sim.defer, traffic: { tenants: () => traffic } },
+    registry: { all: () => connections.map((connection) => ({ connection })) },
+  } as unknown as FrontEnd
+  const look = async (query: Partial<BusyQuery>, meanwhile: () => void) => {
+    sim.clock.after(500, meanwhile)
+    return sim.resolve(findBusy(parts, { tenant: null, limit: 10, ms: 2_000, ...query }))
+  }
+  return { connections, traffic, look }
+}
+
+test('busy is who moves bytes now; slow, who loses messages or has much waiting', async () => {
+  const { connections, traffic, look } = front(['acme', 'idle'], ['acme', 'busy'], ['acme', 'slow'], ['other', 'lost'])
+  const [, busy, slow, lost] = connections
+  const meanwhile = () => {
+    busy!.readBytes += 4_000
+    slow!.output.writtenBytes += 200
+    Object.assign(slow!, { heldBytes: 50_000 })
+    lost!.lostMessages += 2
+    traffic.get('acme')!.received[1]! += 6
+  }
+  const all = await look({}, meanwhile)
+  expect(all.clients.map(({ client, bytesIn, bytesOut }) => [client, bytesIn, bytesOut])).toEqual([
+    ['busy', 2_000, 0],
+    ['slow', 0, 100],
+    ['lost', 0, 0],
+  ])
+  expect(all.slow.map(({ client, lost, waitingBytes }) => [client, lost, waitingBytes])).toEqual([
+    ['lost', 1, 0],
+    ['slow', 0, 50_000],
+  ])
+  expect(all.tenants.map(({ tenant, messagesIn }) => [tenant, messagesIn])).toEqual([
+    ['acme', 3],
+    ['other', 0],
+  ])
+  const few = await look({ tenant: acme, limit: 1 }, meanwhile)
+  expect(few.clients.map(({ client }) => client)).toEqual(['busy'])
+  expect(few.slow.map(({ client }) => client)).toEqual(['slow'])
+  expect(few.tenants.map(({ tenant }) => tenant)).toEqual(['acme'])
+})
+
+test('the busiest of all nodes; tenants are summed', async () => {
+  const nodes = flock('n1', 'n2')
+  const tops = nodes.map(({ control, everywhere }, index) => {
+    const client = {
+      tenant: 'acme',
+      client: `c${index}`,
+      bytesIn: 1_024 * (index + 1),
+      bytesOut: 0,
+      waitingBytes: 0,
+      lost: 0,
+    }
+    const tenants = [{ tenant: 'acme', connections: 5, messagesIn: 10, messagesOut: 0.4 }]
+    const sessions = { busiest: async () => ({ clients: [client], slow: [], tenants }) } as unknown as OpenSessions
+    return new TopClients(control, everywhere, sessions)
+  })
+  expect(formatTop(await tops[0]!.look(null, 5))).toBe(
+    [
+      'TENANT  CONNECTIONS  IN/S  OUT/S',
+      'acme             10    20      1',
+      '',
+      'BUSY CLIENT  TENANT  NODE         IN    OUT  WAITING  LOST/S',
+      'c1           acme    n2    2.0 KiB/s  0 B/s      0 B       0',
+      'c0           acme    n1    1.0 KiB/s  0 B/s      0 B       0',
+      '',
+    ].join('\n'),
+  )
+  expect((await tops[0]!.look(null, 1)).clients).toMatchObject([{ client: 'c1', node: 'n2' }])
+  nodes[1]!.up = false
+  expect(formatTop(await tops[0]!.look(null, 5))).toMatch(/\nnode n2 did not answer: it is away\n$/)
+})

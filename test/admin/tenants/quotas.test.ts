@@ -1,0 +1,69 @@
+import { expect, test } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
+import { formatQuotas } from '../../../src/cli/commands/quotas.ts'
+import type { Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import { Everywhere } from '../../../src/rpc/broadcast.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
+import { answerForQuotas, QuotaDesk } from '../../../src/admin/tenants/quota-admin.ts'
+import { decodeLetter, encodeLetters } from '../../../src/admin/tenants/quota-sync.ts'
+import { EventBus, Quotas, SettingsSource } from '../../../src/plugin/index.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
+
+const acme = 'acme' as TenantId
+
+test('use is summed over all nodes, beside its limit; a node that is dead is named', async () => {
+  const clock = new ManualClock()
+  const settings = new SettingsSource({
+    configured: { acme: { connectionsMax: 100 } },
+    plugin: null,
+    logger: silentLogger,
+  })
+  const nodes = new Map(
+    ['n1', 'n2'].map((id, i) => {
+      const quotas = new Quotas({ clock, settings, events: new EventBus({ clock, logger: silentLogger }) })
+      quotas.of(acme).totals.connections.setOwn(20 + i)
+      quotas.of(acme).totals.sessionMemoryBytes.setOwn(1024)
+      let answer: (question: Question) => object = () => ({})
+      answerForQuotas({ handle: (_ask, answerer) => void (answer = answerer as typeof answer) }, quotas)
+      return [id, (question: Question) => answer(question)] as const
+    }),
+  )
+  const control = { ask: async (node: string, question: Question) => nodes.get(node)!(question) } as unknown as Control
+  const member = (id: string, state: string) => ({ id, name: id, state, roles: [] }) as unknown as Member
+  const members = [member('n1', 'alive'), member('n2', 'alive'), member('n3', 'dead')]
+  const everywhere = new Everywhere(control, () => members, null)
+  let usage = async () => ({ topics: 7, bytes: 70 })
+  const desk = new QuotaDesk({ everywhere, settings, retain: { usage: () => usage() } })
+  const list = await desk.list(acme)
+  expect(list.quotas).toHaveLength(22)
+  const used = list.quotas.filter((quota) => quota.used !== 0)
+  expect(formatQuotas({ ...list, quotas: used })).toBe(
+    [
+      'QUOTA               USED  LIMIT',
+      'connections         41    100      41 %',
+      'sessionMemoryBytes  2KiB  none',
+      'retainTopics        7     2000000  0 %',
+      'retainBytes         70    1GiB     0 %',
+      'Without n3: it is dead\n',
+    ].join('\n'),
+  )
+  // Without a majority of its ranges the rest is told all the same.
+  usage = () => Promise.reject(new BrokerError('NO_QUORUM', 'no leader'))
+  const { quotas } = await desk.list(acme)
+  expect(quotas.find(({ name }) => name === 'connections')).toMatchObject({ used: 41 })
+  const retained = quotas.filter(({ name }) => name === 'retainTopics')
+  expect(formatQuotas({ ...list, quotas: retained, silent: [] })).toMatch(/retainTopics +not known +2000000 +-\n/)
+})
+
+test('reports of many tenants travel in pieces; damaged ones are left out', () => {
+  const report = Object.fromEntries(Array.from({ length: 600 }, (_, i) => [`t${i}`, { connections: i }]))
+  const letters = encodeLetters(report, true).map((bytes) => decodeLetter(bytes)!)
+  expect(letters.map(({ whole }) => whole)).toEqual([true, false, false])
+  expect(Object.assign({}, ...letters.map((letter) => letter.report))).toEqual(report)
+  expect(encodeLetters({}, true)).toHaveLength(1)
+  for (const text of ['', '{}', '{"whole":true,"report":{"a":{"connections":"x"}}}', '{"whole":1,"report":{}}']) {
+    expect(decodeLetter(Buffer.from(text))).toBeNull()
+  }
+})

@@ -1,0 +1,298 @@
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { Clock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { AuthGate, EventBus } from '../../src/plugin/index.ts'
+import { HttpAuth } from '../../src/auth/http/auth.ts'
+import { AUTH_HTTP_OPTIONS, type AuthHttpOptions } from '../../src/auth/http/options.ts'
+import { authRequest, figuresOf, ManualClock, recordingLogger } from '../plugin/helpers.ts'
+
+interface Call {
+  path: string
+  authorization: string | undefined
+  body: Record<string, unknown>
+}
+
+type Answer = { status?: number; body?: unknown; text?: string; headers?: Record<string, string> }
+
+/** A webhook whose answers follow from what it is asked; null = none ever. */
+async function webhook(answer: (call: Call) => Answer | null) {
+  const calls: Call[] = []
+  const server = createServer(async (request, response) => {
+    const chunks: Buffer[] = []
+    for await (const chunk of request) chunks.push(chunk as Buffer)
+    const { authorization } = request.headers
+    const call = { path: request.url!, authorization, body: JSON.parse(Buffer.concat(chunks).toString()) }
+    calls.push(call)
+    const given = answer(call)
+    if (given !== null)
+      response.writeHead(given.status ?? 200, given.headers).end(given.text ?? JSON.stringify(given.body))
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  const close = () => {
+    server.closeAllConnections()
+    server.close()
+  }
+  onTestFinished(close)
+  return { calls, close, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/connect` }
+}
+
+function auth(given: Partial<AuthHttpOptions>, clock: Clock = systemClock, deadlineMs = 5_000) {
+  const defaults = Object.entries(AUTH_HTTP_OPTIONS).map(([name, option]) => [name, option.default])
+  const logger = recordingLogger()
+  const events = new EventBus({ clock, logger })
+  const failures: unknown[] = []
+  events.add({ name: 'f', types: ['plugin.failed'], report: ({ detail }) => failures.push(detail.message) })
+  const options = { ...(Object.fromEntries(defaults) as AuthHttpOptions), ...given }
+  const plugin = new HttpAuth(options, { clock, logger, events, deadlineMs, failuresMax: 3, openMs: 1_000 })
+  onTestFinished(() => plugin.stop())
+  return { plugin, failures, logger }
+}
+
+const ALICE = { username: 'alice', password: 'sesame' }
+
+test('one call for a CONNECT says who the client is and what it may do', async () => {
+  const { url, calls } = await webhook(() => ({
+    body: { result: 'accepted', tenant: 'acme', permissions: { both: 'a/%u/#' }, expiresInSeconds: 60 },
+  }))
+  const { plugin } = auth({ url, headers: ['Authorization: Bearer secret'] })
+  const result = await plugin.authenticate(authRequest({ ...ALICE, clientId: 'c1' }))
+  if (result.result !== 'accepted') throw new Error(result.reason)
+  const { tenant, user, permissions, expiresAtMs } = result.identity
+  expect([tenant, user]).toEqual(['acme', 'alice'])
+  expect(expiresAtMs! - Date.now()).toBeGreaterThan(50_000)
+  expect([permissions.publish('a/alice/x', 0, false), permissions.publish('a/bob/x', 0, false)]).toEqual([true, false])
+  expect(calls).toHaveLength(1)
+  expect(calls[0]).toMatchObject({ path: '/connect', authorization: 'Bearer secret' })
+  expect(calls[0]!.body).toMatchObject({ clientId: 'c1', username: 'alice', password: 'sesame', protocol: 5 })
+})
+
+const refusals: [string, Answer, object][] = [
+  [
+    'it says so',
+    { body: { result: 'refused', reasonCode: 0x8a, reason: 'banned' } },
+    { reasonCode: 0x8a, reason: 'banned' },
+  ],
+  ['a status 401', { status: 401 }, { reasonCode: 0x86 }],
+  ['a status 403', { status: 403 }, { reasonCode: 0x87 }],
+  ['an error', { status: 500 }, { reasonCode: 0x88 }],
+  ['no such page', { status: 404 }, { reasonCode: 0x88 }],
+  ['no JSON', { text: 'sesame' }, { reasonCode: 0x88 }],
+  ['no permissions', { body: { result: 'accepted' } }, { reasonCode: 0x88 }],
+  ['a misspelt key', { body: { result: 'accepted', permissions: 'all', tennant: 'a' } }, { reasonCode: 0x88 }],
+  ['a tenant with a slash', { body: { result: 'accepted', permissions: 'all', tenant: 'a/b' } }, { reasonCode: 0x88 }],
+  ['a long answer', { text: ' '.repeat(300_000) }, { reasonCode: 0x88 }],
+]
+test.each(refusals)('a client is refused: %s', async (_, answer, expected) => {
+  const { plugin, failures, logger } = auth({ url: (await webhook(() => answer)).url })
+  expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'refused', ...expected })
+  expect(failures).toHaveLength('reasonCode' in expected && expected.reasonCode === 0x88 ? 1 : 0)
+  expect(JSON.stringify([failures, logger.lines])).not.toContain('sesame')
+})
+
+describe('without an answer', () => {
+  test('the deadline ends the call, and after some the webhook is left alone', async () => {
+    const { url, calls } = await webhook(() => null)
+    const { plugin } = auth({ url }, systemClock, 20)
+    for (let i = 0; i < 5; i++) {
+      expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ reasonCode: 0x88 })
+    }
+    expect(calls).toHaveLength(3)
+    expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(1)
+  })
+
+  test('the last one holds where that is wanted, with the same password only', async () => {
+    const { url, close } = await webhook(() => ({ body: { result: 'accepted', permissions: 'all' } }))
+    const { plugin } = auth({ url, whenDown: 'remember' })
+    await plugin.authenticate(authRequest(ALICE))
+    close()
+    expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
+    const guess = authRequest({ ...ALICE, password: 'guess' })
+    expect(await plugin.authenticate(guess)).toMatchObject({ reasonCode: 0x88 })
+    // A webhook may know clients by a token in a user property, or trust a listener.
+    for (const other of [{ userProperties: [['token', 'guess']] as const }, { listener: 'other' }]) {
+      const result = await plugin.authenticate(authRequest({ ...ALICE, ...other }))
+      expect(result).toMatchObject({ reasonCode: 0x88 })
+    }
+  })
+})
+
+test('what is remembered does not hold against an answer, also one that cannot be used', async () => {
+  const known = { connect: true, check: true }
+  const gone = { status: 404, text: 'who?' }
+  const { url } = await webhook(({ path }) => {
+    if (path === '/connect') return known.connect ? { body: { result: 'accepted' } } : gone
+    return known.check ? { body: { allowed: true } } : gone
+  })
+  const clock = new ManualClock()
+  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check'), whenDown: 'remember' }, clock)
+  const result = await plugin.authenticate(authRequest(ALICE))
+  if (result.result !== 'accepted') throw new Error(result.reason)
+  const publish = () => result.identity.permissions.publish('a', 0, false)
+  expect(await publish()).toBe(true)
+  known.check = known.connect = false
+  clock.advance(60_000)
+  expect([await publish(), await plugin.authenticate(authRequest(ALICE))]).toMatchObject([
+    null,
+    { result: 'refused', reasonCode: 0x88 },
+  ])
+})
+
+test('a client without permissions is checked topic by topic, once for a while', async () => {
+  const clock = new ManualClock()
+  const { url, calls } = await webhook(({ path, body }) =>
+    path === '/connect' ? { body: { result: 'accepted' } } : { body: { allowed: body.topic === 'ok' } },
+  )
+  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check') }, clock)
+  await plugin.start()
+  const result = await plugin.authenticate(authRequest(ALICE))
+  if (result.result !== 'accepted') throw new Error(result.reason)
+  const { permissions } = result.identity
+  expect(await permissions.publish('ok', 1, false)).toBe(true)
+  expect(await permissions.subscribe('#', 1)).toBe(false)
+  expect(calls.at(-1)!.body).toMatchObject({ action: 'subscribe', topic: '#', qos: 1, user: 'alice' })
+  // Known answers come at once.
+  expect([permissions.publish('ok', 1, false), permissions.subscribe('#', 1)]).toEqual([true, false])
+  expect(calls).toHaveLength(3)
+  clock.advance(5_000)
+  expect(permissions.subscribe('#', 1)).toBeInstanceOf(Promise)
+  const { generation } = plugin
+  clock.advance(25_000)
+  expect(plugin.generation).toBe(generation + 1)
+  expect(permissions.publish('ok', 1, false)).toBeInstanceOf(Promise)
+})
+
+test('whom the webhook does not know keeps nobody else from logging in', async () => {
+  const accepted = { body: { result: 'accepted', permissions: 'all' } }
+  const { url } = await webhook(({ body }) => (body.username === 'alice' ? accepted : { status: 404, text: 'who?' }))
+  const { plugin, failures } = auth({ url })
+  const results = []
+  for (const username of ['x', 'x', 'x', 'x', 'alice']) {
+    results.push((await plugin.authenticate(authRequest({ username, password: 'p' }))).result)
+  }
+  expect(results).toEqual(['refused', 'refused', 'refused', 'refused', 'accepted'])
+  expect(failures).toEqual(Array(4).fill('the webhook answered with status 404'))
+})
+
+test.each<[string, Answer]>([
+  ['a reason code of MQTT 3', { body: { result: 'refused', reasonCode: 5 } }],
+  ['a reason code as text', { body: { result: 'refused', reasonCode: '135' } }],
+  ['no attributes', { body: { result: 'accepted', permissions: 'all', attributes: null } }],
+  ['an end beyond all time', { body: { result: 'accepted', permissions: 'all', expiresInSeconds: 1e307 } }],
+  ['a long answer', { text: ' '.repeat(300_000) }],
+])('a useless answer to one client keeps nobody else from logging in: %s', async (_, odd) => {
+  const accepted = { body: { result: 'accepted', permissions: 'all' } }
+  const { url } = await webhook(({ body }) => (body.username === 'alice' ? accepted : odd))
+  const { plugin, logger } = auth({ url })
+  const events = new EventBus({ clock: systemClock, logger })
+  const gate = new AuthGate(plugin, { clock: systemClock, logger, events, trusted: true, failuresMax: 3 })
+  const results = []
+  for (const username of ['x', 'x', 'x', 'x', 'alice']) {
+    results.push((await gate.authenticate(authRequest({ username, password: 'p' }))).result)
+  }
+  expect(results).toEqual(['refused', 'refused', 'refused', 'refused', 'accepted'])
+})
+
+test('a webhook that fails whoever asks is left alone for a while', async () => {
+  const { url, calls } = await webhook(() => ({ status: 502 }))
+  const { plugin } = auth({ url })
+  for (let i = 0; i < 8; i++) await plugin.authenticate(authRequest({ username: 'alice', password: 'p' }))
+  expect(calls.length).toBeLessThan(8)
+})
+
+test('checks without an answer keep nobody from logging in', async () => {
+  const { url } = await webhook(({ path }) => (path === '/connect' ? { body: { result: 'accepted' } } : null))
+  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check') }, systemClock, 200)
+  const result = await plugin.authenticate(authRequest(ALICE))
+  if (result.result !== 'accepted') throw new Error(result.reason)
+  const filters = Array.from({ length: 10 }, (_, i) => `f${i}`)
+  const checks = await Promise.all(filters.map((filter) => result.identity.permissions.subscribe(filter, 0)))
+  expect(checks).not.toContain(true)
+  expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
+  expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
+})
+
+describe("one user's failures do not lock out the others", () => {
+  const ACCEPTED = { body: { result: 'accepted', permissions: 'all' } }
+  const login = (plugin: Pick<HttpAuth, 'authenticate'>, username: string, clientId = 'c') =>
+    plugin.authenticate(authRequest({ username, clientId, password: 'p' }))
+
+  test.each([301, 302, 307, 408, 429, 500, 501])(
+    'status %i is a temporary refusal that never opens the circuit',
+    async (status) => {
+      const { url, calls } = await webhook(({ body }) =>
+        body.username === 'alice' ? ACCEPTED : { ...ACCEPTED, status, headers: { location: '/login' } },
+      )
+      const { plugin } = auth({ url })
+      for (let i = 0; i < 5; i++) expect(await login(plugin, `user-${i}`)).toMatchObject({ reasonCode: 0x88 })
+      expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(0)
+      expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+      expect(calls.map(({ path }) => path)).toEqual(Array(6).fill('/connect'))
+    },
+  )
+
+  test.each([
+    ['status 503', { status: 503 }],
+    ['a timeout', null],
+  ])('%s opens the circuit for that user only', async (_, answer) => {
+    const clock = new ManualClock()
+    const { url, calls } = await webhook(({ body }) => {
+      if (body.username === 'alice') return ACCEPTED
+      if (answer === null) clock.advance(5_000)
+      return answer
+    })
+    const { plugin } = auth({ url }, clock)
+    for (let i = 0; i < 6; i++) expect(await login(plugin, 'bob', `device-${i}`)).toMatchObject({ reasonCode: 0x88 })
+    expect(calls).toHaveLength(3)
+    expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+  })
+
+  test('an outage that hits different users opens the circuit for all', async () => {
+    const { url, calls } = await webhook(() => ({ status: 503 }))
+    const { plugin } = auth({ url }, new ManualClock())
+    for (let i = 0; i < 6; i++) await login(plugin, `user-${i}`)
+    expect(calls).toHaveLength(3)
+  })
+
+  test('Retry-After holds back that user until it has passed', async () => {
+    const clock = new ManualClock()
+    const { url, calls } = await webhook(() =>
+      calls.length === 1 ? { status: 429, headers: { 'retry-after': '30' } } : ACCEPTED,
+    )
+    const { plugin } = auth({ url }, clock)
+    expect(await login(plugin, 'bob')).toMatchObject({ reasonCode: 0x88 })
+    clock.advance(29_000)
+    expect([await login(plugin, 'bob'), await login(plugin, 'alice')]).toMatchObject([
+      { reasonCode: 0x88 },
+      { result: 'accepted' },
+    ])
+    expect(calls).toHaveLength(2)
+    clock.advance(1_000)
+    expect(await login(plugin, 'bob')).toMatchObject({ result: 'accepted' })
+  })
+
+  test('a remembered login holds against 429, but not against a redirect', async () => {
+    let answer: Answer = ACCEPTED
+    const { plugin } = auth({ url: (await webhook(() => answer)).url, whenDown: 'remember' })
+    await login(plugin, 'alice')
+    answer = { status: 429 }
+    expect(await login(plugin, 'alice')).toMatchObject({ result: 'accepted' })
+    answer = { status: 302 }
+    expect(await login(plugin, 'alice')).toMatchObject({ reasonCode: 0x88 })
+  })
+
+  test('the same holds for a plugin module that throws for one user', async () => {
+    const authenticate: HttpAuth['authenticate'] = ({ username }) => {
+      if (username === 'bob') throw new Error('no such row')
+      return { result: 'refused', reasonCode: 0x86, reason: 'wrong password' }
+    }
+    const context = { clock: new ManualClock(), logger: recordingLogger() }
+    const gate = new AuthGate(
+      { name: 'mine', generation: 0, authenticate },
+      { ...context, events: new EventBus(context), trusted: false },
+    )
+    for (let i = 0; i < 30; i++) expect(await login(gate, 'bob', `device-${i}`)).toMatchObject({ reasonCode: 0x88 })
+    expect(await login(gate, 'alice')).toMatchObject({ reasonCode: 0x86 })
+  })
+})

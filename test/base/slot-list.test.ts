@@ -1,0 +1,14 @@
+import { expect, test } from 'vitest'
+import { Roster } from '../../src/base/slot-list.ts'
+
+test('a roster may be gone through while it changes', () => {
+  const roster = new Roster<{ name: string }>()
+  const [, removeB] = ['a', 'b', 'c'].map((name) => roster.add({ name }))
+  const seen: string[] = []
+  for (const { name } of roster) {
+    seen.push(name)
+    removeB!()
+    if (name === 'a') roster.add({ name: 'd' })
+  }
+  expect([seen, roster.size]).toEqual([['a', 'c', 'd'], 3])
+})

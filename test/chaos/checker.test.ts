@@ -1,0 +1,165 @@
+import { describe, expect, test } from 'vitest'
+import { type Delivery, type History, newHistory, type Publish } from '../durability/checker.ts'
+import type { Overheard } from './clients.ts'
+import { type CheckName, Judge } from './checker.ts'
+import { Logbook } from './fault-log.ts'
+import { type Deed, planRound } from './plan.ts'
+
+const NOBODY = () => false
+
+function publish(id: string, more: Partial<Publish> = {}): Publish {
+  return {
+    ...{
+      id,
+      publisher: id.split('-')[0]!,
+      topic: 't/a',
+      qos: 2,
+      number: Number(id.split('-')[1]),
+      sentMs: 10,
+      sends: 1,
+    },
+    ...{ answeredMs: 20, outcome: 'ok' },
+    ...more,
+  }
+}
+
+function delivery(id: string, more: Partial<Delivery> = {}): Delivery {
+  return { session: 's', id, topic: 't/a', qos: 2, dup: false, packetId: 1, connection: 1, atMs: 30, ...more }
+}
+
+function history(): History {
+  return { ...newHistory(), sessions: [{ name: 's', filter: '#', sinceMs: 0 }] }
+}
+
+function judged(given: History, overheard: Overheard[] = [], without: CheckName[] = []): string[] {
+  return new Judge(given, without)
+    .round(overheard, NOBODY)
+    .map(({ kind, detail }) => `${kind} ${detail.split(/[, ]/, 1)}`)
+}
+
+test('what is acknowledged and never came is lost, unless nobody wants to know', () => {
+  const given = history()
+  given.publishes.push(publish('p-1'), publish('p-2'))
+  given.deliveries.push(delivery('p-2'))
+  expect(judged({ ...given })).toEqual(['lost p-1'])
+  expect(judged({ ...given }, [], ['lost'])).toEqual([])
+})
+
+test('a will that is due and does not come, comes twice, or comes although its client said good-bye', () => {
+  const given = history()
+  given.publishes.push(publish('mortal1-1'), publish('mortal1-2'), publish('mortal1-3', { outcome: 'unknown' }))
+  given.deliveries.push(delivery('mortal1-2'), delivery('mortal1-2', { packetId: 2 }), delivery('mortal1-3'))
+  const judge = new Judge(given, [])
+  judge.cancel(['mortal1-3'])
+  const found = judge.round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
+  expect(found.map((text) => text.split(',')[0])).toEqual([
+    'wills mortal1-1',
+    'wills mortal1-2',
+    'wills mortal1-3 fired',
+  ])
+})
+
+test.each([
+  ['the broker closed promptly, while another node was down', 'n1', 1_020, 1],
+  ['its node was killed before the close', 'n2', 1_020, 0],
+  ['the broker waited for a quorum in vain', 'n1', 5_000, 0],
+])('a will after DISCONNECT, where %s', (_, node, closedMs, findings) => {
+  const given = history()
+  given.publishes.push(publish('mortal1-1', { outcome: 'unknown' }))
+  given.deliveries.push(delivery('mortal1-1'))
+  const logbook = new Logbook()
+  logbook.begin({ kind: 'kill', nodes: [1] }, 1_010)
+  const judge = new Judge(given, [], logbook)
+  judge.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs })
+  expect(judge.round([], NOBODY)).toHaveLength(findings)
+})
+
+test('an older connection gets nothing that was sent after the CONNACK of a newer one', () => {
+  const given = history()
+  given.publishes.push(publish('p-1', { sentMs: 90 }), publish('p-2', { sentMs: 110 }))
+  given.deliveries.push(delivery('p-1'), delivery('p-2', { packetId: 2 }))
+  const overheard = ['p-1', 'p-2'].map((id) => ({ session: 's', id, sinceMs: 100, atMs: 120 }))
+  const found = new Judge(given, []).round(overheard, NOBODY)
+  expect(found).toMatchObject([{ kind: 'owners', session: 's', detail: expect.stringContaining('got p-2 at 120 ms') }])
+})
+
+describe('an overtaken message is out of order', () => {
+  const first = { node: 'n1', dialledMs: 0, acceptedMs: 10 }
+  const moved = { node: 'n2', dialledMs: 9_000, acceptedMs: 9_100 }
+
+  /** What is found where the first message comes last, the other one having been sent over that connection. */
+  function found(way: typeof first, dueMs?: number, ways = [first], outcome: Publish['outcome'] = 'ok'): string[] {
+    const given = history()
+    if (dueMs !== undefined) given.sessions[0]!.dueMs = dueMs
+    given.publishes.push(publish('p-1', { ways, outcome }), publish('p-2', { ways: [way] }))
+    given.deliveries.push(delivery('p-2'), delivery('p-1', { packetId: 2, atMs: 12_000, node: 'n3' }))
+    const logbook = new Logbook()
+    const cut: Deed = { kind: 'cut', ways: [{ from: 0, to: 2 }] }
+    logbook.begin(cut, 100)
+    logbook.end(cut, 200)
+    return new Judge(given, [], logbook).round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
+  }
+
+  test('within a node, and where its publisher moved while all was well', () => {
+    expect(found({ ...first, dialledMs: 500, acceptedMs: 3_000 }, 0)).toHaveLength(1)
+    expect(found(moved, 0)).toEqual([
+      expect.stringMatching(/^order p-1 .* came after p-2 .* came to n3 at 12000 ms; meanwhile: cut n1>n3/),
+    ])
+  })
+
+  test('but not where the new node waited as long as it does, or may not have known of the old connection', () => {
+    expect(found({ ...moved, acceptedMs: 10_600 }, 0)).toEqual([])
+    // Sent again over another node, whose copy was overtaken.
+    expect(found({ ...first, dialledMs: 9_000, acceptedMs: 10_600 }, 0, [first, moved])).toEqual([])
+    expect(found({ ...moved, dialledMs: 1_000, acceptedMs: 1_010 }, 0)).toEqual([])
+  })
+
+  test('in a persistent session whatever happened, unless it was refused and its publisher has moved on', () => {
+    const waited = { ...moved, acceptedMs: 10_600 }
+    expect(found(waited)).toHaveLength(1)
+    expect(found(waited, undefined, [first], 'failed')).toEqual([])
+    expect(found({ ...waited, node: first.node }, undefined, [first], 'failed')).toHaveLength(1)
+    expect(found(moved, undefined, [first], 'failed')).toHaveLength(1)
+  })
+})
+
+test('a round is judged together with the one before, and each finding is told once', () => {
+  const given = history()
+  const judge = new Judge(given, [])
+  given.publishes.push(publish('p-1'), publish('p-2'))
+  given.deliveries.push(delivery('p-1'))
+  expect(judge.round([], NOBODY)).toHaveLength(1)
+  given.deliveries.push(delivery('p-1', { packetId: 2 }))
+  expect(judge.round([], NOBODY)).toMatchObject([{ kind: 'doubled', detail: expect.stringMatching(/^p-1/) }])
+  expect(judge.round([], NOBODY)).toEqual([])
+  expect(given.publishes).toEqual([])
+  expect(judge.findings).toHaveLength(2)
+  expect(judge.counts).toMatchObject({ publishes: 2, acknowledged: 2, deliveries: 2 })
+})
+
+test('accounts of connections that are over are forgotten with their last delivery', () => {
+  const given = history()
+  given.sessions.push({ name: 's/1', filter: '#', sinceMs: 0, dueMs: Number.POSITIVE_INFINITY })
+  given.publishes.push(publish('p-1'))
+  given.deliveries.push(delivery('p-1'), delivery('p-1', { session: 's/1' }))
+  const judge = new Judge(given, [])
+  const isGone = (session: string) => session === 's/1'
+  for (const left of [2, 1, 1]) {
+    expect(judge.round([], isGone)).toEqual([])
+    expect(given.sessions).toHaveLength(left)
+  }
+})
+
+test('a seed decides what goes wrong in each round', () => {
+  const options = { nodes: 3, ms: 60_000, powers: { cuts: true, slows: true } }
+  expect(planRound(7, 2, options)).toEqual(planRound(7, 2, options))
+  expect(planRound(7, 2, options)).not.toEqual(planRound(7, 3, options))
+  expect(planRound(8, 2, options)).not.toEqual(planRound(7, 2, options))
+  const rounds = Array.from({ length: 50 }, (_, round) => planRound(1, round, options)).flat()
+  expect(new Set(rounds.map(({ deed }) => deed.kind))).toEqual(new Set(['kill', 'restart', 'stop', 'cut', 'slow']))
+  const bare = { ...options, powers: { cuts: false, slows: false } }
+  const kinds = Array.from({ length: 50 }, (_, round) => planRound(1, round, bare))
+    .flat()
+    .map(({ deed }) => deed.kind)
+  expect(new Set(kinds)).toEqual(new Set(['kill', 'restart', 'stop']))
+})

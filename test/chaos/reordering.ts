@@ -1,0 +1,55 @@
+import type { Overtaken, Way } from '../durability/checker.ts'
+import type { Logbook } from './fault-log.ts'
+import { type Deed, describeDeed, nodeName } from './plan.ts'
+
+/** A CONNECT waits so long for what its client published on another node, and no longer: src/mqtt/client-registry. */
+const WAIT_MS = 1_500
+/** So long after a fault nodes may not know yet of each other's connections. */
+const BLIND_MS = 5_000
+
+/**
+ * Whether docs/guarantees.md allows this reordering, for a clean subscriber or for a refused message. The publisher must have
+ * moved to another node, and one of two things must hold:
+ * - its CONNECT waited the full 1.5 s for the old node's messages; or
+ * - a fault around the time of the CONNECT cut the old node off from another node, or stopped the subscriber's node.
+ */
+export function mayOvertake({ late, later, delivery }: Overtaken, logbook: Logbook): boolean {
+  // A message that was sent twice may have arrived through either node.
+  return (later.ways ?? []).some((to) => {
+    const oldNodes = (late.ways ?? []).map(({ node }) => node).filter((node) => node !== to.node)
+    if (oldNodes.length === 0) return false
+    if (to.acceptedMs - to.dialledMs >= WAIT_MS) return true
+    return logbook
+      .between(to.dialledMs - BLIND_MS, to.acceptedMs)
+      .some(({ deed }) => oldNodes.some((node) => delays(deed, node, delivery.node)))
+  })
+}
+
+/** Whether the fault can both hide the old connection from the new node and hold back the messages of `oldNode`. */
+function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined): boolean {
+  if (deed.kind === 'slow') return false
+  if (deed.kind === 'cut')
+    return deed.ways.some(({ from, to }) => nodeName(from) === oldNode || nodeName(to) === oldNode)
+  const stopped = deed.nodes.map(nodeName)
+  return stopped.includes(oldNode) || (deed.kind === 'stop' && stopped.some((node) => node === subscriberNode))
+}
+
+/** Where a message went that came too late, and the one that overtook it, and what was wrong meanwhile. */
+export function describeOvertaken({ late, delivery, later }: Overtaken, logbook: Logbook): string {
+  const came = `came to ${delivery.node ?? '-'} at ${ms(delivery.atMs)}`
+  const faults = logbook.between(late.sentMs, delivery.atMs).map(({ deed, fromMs, toMs }) => {
+    return `${describeDeed(deed)} from ${ms(fromMs)} to ${ms(toMs)}`
+  })
+  const wrong = faults.length === 0 ? 'nothing was wrong meanwhile' : `meanwhile: ${faults.join(', ')}`
+  return `sent ${ways(late.ways)}, the later one ${ways(later.ways)}; ${came}; ${wrong}`
+}
+
+function ways(given: readonly Way[] = []): string {
+  return given
+    .map(({ node, dialledMs, acceptedMs }) => `to ${node} (CONNECT ${ms(dialledMs)}, CONNACK ${ms(acceptedMs)})`)
+    .join(' and ')
+}
+
+function ms(value: number): string {
+  return `${value.toFixed(0)} ms`
+}

@@ -1,0 +1,37 @@
+import { execFileSync } from 'node:child_process'
+import { expect, test } from 'vitest'
+import { completionScript } from '../../src/cli/completion.ts'
+import { createProgram } from '../../src/cli/program.ts'
+
+const script = completionScript(
+  createProgram(() => {}),
+  'bash',
+)
+
+/** What bash offers for the last of these words. */
+function offered(...words: string[]): string[] {
+  const ask = `COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _flockmq; printf '%s\\n' "\${COMPREPLY[@]}"`
+  const out = execFileSync('bash', ['--norc', '-c', `${script}\n${ask}`, 'bash', 'flockmq', ...words], {
+    encoding: 'utf8',
+  })
+  return out.split('\n').filter(Boolean)
+}
+
+test('bash completes commands, those below them, options and their choices', () => {
+  expect(offered('sta')).toEqual(['start', 'status'])
+  expect(offered('ranges', '--json', 'spl')).toEqual(['split'])
+  expect(offered('ranges', 'split', '--m')).toEqual(['--middle'])
+  expect(offered('completion', '')).toEqual(['bash', 'zsh', 'fish', '--help'])
+  // Names of files are the shell's own.
+  expect(offered('start', '--config', '')).toEqual([])
+})
+
+test('every command is in the scripts of all shells', () => {
+  const program = createProgram(() => {})
+  for (const shell of ['bash', 'zsh', 'fish'] as const) {
+    const text = completionScript(program, shell)
+    for (const { commands } of [program, ...program.commands]) {
+      for (const each of commands) expect(text).toContain(each.name())
+    }
+  }
+})

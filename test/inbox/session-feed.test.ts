@@ -1,0 +1,114 @@
+import { expect, test } from 'vitest'
+import type { InboxId } from '../../src/base/ids.ts'
+import type { Owner } from '../../src/inbox/contract.ts'
+import { type Grown, QueueFeed } from '../../src/inbox/feed/session-feed.ts'
+import type { FeedHost } from '../../src/inbox/feed/scheduler.ts'
+import { PageRounds } from '../../src/inbox/feed/read-scheduler.ts'
+import type { Answer, Command, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
+import { encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'
+import { inboxStart, nameOf } from '../../src/inbox/store/schema.ts'
+import { Client, message, TENANT } from './harness.ts'
+
+const owner: Owner = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: 'n1/2', attachment: 2 }
+
+/** As a replica tells of an entry when it applies it. */
+function fresh(sequence: number): Grown {
+  const entry = { sequence, packetId: 1 + sequence, qos: 1, dup: false, released: false } as const
+  return {
+    type: 'grown',
+    name: '',
+    incarnation: 1,
+    bytes: 9,
+    entry: { ...entry, message: message(`${sequence}`), ...plain },
+  }
+}
+const plain = { retain: false, standing: false, subscriptionIds: [] }
+
+const key = inboxStart(TENANT, 'c' as InboxId)
+
+/** A feed whose ranges answer as they are told; nothing happens by itself. */
+function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
+  const host = {
+    ranges: { leader: () => 'n1', ...ranges },
+    ...{ listen: (each: QueueFeed) => each.heard(), reserve: () => true, release: () => {} },
+    ...{ nowMs: () => 0, wake: () => {}, tickLater: () => {}, closed: () => {} },
+    pages: new PageRounds({ after: () => () => {} }),
+  } as unknown as FeedHost
+  const client = new Client()
+  const feed = new QueueFeed(host, key, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)
+  return { feed, client }
+}
+
+test('what a replica tells late, the client may have been sent before: it is read again, and comes as DUP', async () => {
+  const asked: Query[] = []
+  const answers: Record<string, Answer> = {
+    open: { type: 'feed', head: 1, tail: 3, window: 64, sentUpTo: 2, messagesMax: 1_000, queueQos0: false },
+    entries: {
+      ...{ type: 'entries', sequences: [1, 2], examined: 2 },
+      values: ['1', '2'].map((text) => encodeEntry(message(text), { qos: 1, ...plain })),
+    },
+  }
+  const query = async (_key: Uint8Array, question: Query) => {
+    asked.push(question)
+    return answers[question.type]!
+  }
+  const { feed, client } = feedOn({ query })
+  feed.open()
+  // The attach came by another replica: this one is still at what was before it.
+  for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
+  await expect.poll(() => client.seen).toEqual(['1+', '2+', '3'])
+  expect(asked.map(({ type }) => type)).toEqual(['open', 'entries'])
+})
+
+test('the queue does not begin behind what a trim that failed was to take', async () => {
+  const opened = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const trims: { command: TrimCommand; done: (error: Error) => void }[] = []
+  const { feed, client } = feedOn({
+    query: async () => opened,
+    mutateWith: (_key: Uint8Array, command: Command, done: (error: Error) => void) =>
+      void trims.push({ command: command as TrimCommand, done }),
+  })
+  feed.open()
+  for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
+  await expect.poll(() => client.seen).toEqual(['1', '2', '3'])
+  feed.acknowledge(1)
+  feed.tick()
+  for (const sequence of [2, 3]) feed.acknowledge(sequence)
+  feed.close()
+  trims[0]!.done(new Error('out of reach'))
+  expect(trims.map(({ command }) => [command.ranges, command.floor])).toEqual([
+    [[1, 1], 2],
+    [[2, 3], 1],
+  ])
+})
+
+test('it says which trim takes what is acknowledged, and which one is committed', async () => {
+  const opened = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const trims: (() => void)[] = []
+  const { feed, client } = feedOn({
+    query: async () => opened,
+    mutateWith: (_key: Uint8Array, _command: Command, done: (error: null, response: Response) => void) =>
+      void trims.push(() => done(null, { type: 'trimmed', droppedTo: 0 })),
+  })
+  feed.open()
+  for (const sequence of [1, 2]) feed.grown(fresh(sequence))
+  await expect.poll(() => client.seen).toEqual(['1', '2'])
+  expect([feed.nextTrim, feed.trimmed]).toEqual([0, 0])
+  feed.acknowledge(1)
+  expect(feed.nextTrim).toBe(1)
+  feed.tick()
+  feed.acknowledge(2)
+  expect([feed.nextTrim, feed.trimmed]).toEqual([2, 0])
+  trims[0]!()
+  expect(feed.trimmed).toBe(1)
+})
+
+test('what a replica tells late of an earlier session is not sent, and hides nothing of this one', async () => {
+  const open: Answer = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const { feed, client } = feedOn({ query: async () => open })
+  feed.open()
+  const old = fresh(1)
+  feed.grown({ ...old, incarnation: owner.incarnation - 1, entry: { ...old.entry, message: message('old') } })
+  feed.grown({ ...fresh(1), incarnation: owner.incarnation })
+  await expect.poll(() => client.seen).toEqual(['1'])
+})

@@ -1,0 +1,36 @@
+import { expect, test } from 'vitest'
+import { Attaching } from '../../src/inbox/session-ownership.ts'
+import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
+import type { FrontLeases } from '../../src/inbox/leases/lease-holder.ts'
+import { Owners } from '../../src/inbox/leases/attached-sessions.ts'
+import type { AttachCommand, Command, DetachCommand } from '../../src/inbox/store/command.ts'
+import { TestClock } from './harness.ts'
+
+const key = Buffer.from('session')
+
+test('a detach that could not be stored is proposed before the next attach, so that its will stays withdrawn', async () => {
+  const proposed: Command['type'][] = []
+  const ranges = {
+    mutateWith: (_key: Uint8Array, command: Command) => void proposed.push(command.type),
+    mutate: async (_key: Uint8Array, command: Command) => {
+      proposed.push(command.type)
+      return { type: 'attached' }
+    },
+  } as unknown as InboxRanges
+  let holds = false
+  const leases = {
+    owners: new Owners(),
+    incarnation: 1,
+    holds: () => holds,
+    ready: async () => {},
+    look: () => {},
+    addOwner: () => {},
+  } as unknown as FrontLeases
+  const attaching = new Attaching({ ranges, clock: new TestClock(), leases })
+
+  await attaching.detach({ type: 'detach', key, connection: 'old', discardWill: true } as DetachCommand)
+  expect(proposed).toEqual([])
+  holds = true
+  await attaching.attach({ type: 'attach', key, connection: 'new' } as AttachCommand, {})
+  expect(proposed).toEqual(['detach', 'attach'])
+})

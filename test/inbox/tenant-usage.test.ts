@@ -1,0 +1,75 @@
+import { expect, test } from 'vitest'
+import type { InboxId, TenantId } from '../../src/base/ids.ts'
+import { silentLogger } from '../../src/base/logging.ts'
+import { InboxObserver } from '../../src/inbox/observer.ts'
+import type { Command } from '../../src/inbox/store/command.ts'
+import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
+import { inboxStart } from '../../src/inbox/store/schema.ts'
+import { noneStored, StoredBook } from '../../src/inbox/tenant-usage.ts'
+import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
+import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
+import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
+import { LIMITS, START_MS, TENANT } from './harness.ts'
+
+test('many tenants are few names, and nothing is missing from their sum', () => {
+  const book = new StoredBook()
+  for (const range of ['r1', 'r2', 'r3']) {
+    book.open(range)
+    for (const tenant of ['a', 'b', 'c', 'd']) book.add(range, tenant as TenantId, { ...noneStored(), sessions: 2 })
+  }
+  const named = book.named(2, new Set(['r1', 'r3']))
+  expect([...named].map(([name, { sessions }]) => [name, sessions])).toEqual([
+    ['a', 4],
+    ['b', 4],
+    ['(other)', 8],
+  ])
+  expect(book.named(10).size).toBe(4)
+})
+
+test('tenants that have nothing any more take no name from others', () => {
+  const book = new StoredBook()
+  book.open('r')
+  const one = { ...noneStored(), sessions: 1, subscriptions: 2 }
+  for (let i = 0; i < 100; i++) {
+    book.add('r', `gone${i}` as TenantId, one)
+    book.add('r', `gone${i}` as TenantId, one, -1)
+  }
+  expect(book.changes(['r']).size).toBe(100)
+  book.add('r', 'new' as TenantId, one)
+  expect([...book.named(10)]).toEqual([['new', one]])
+})
+
+test('a session that comes right behind a merge is counted once', () => {
+  const engine = new MemoryEngine()
+  const observer = new InboxObserver(silentLogger, () => {})
+  const epoch = { version: 1, confVersion: 1 }
+  const rangeOf = (id: string, bounds: Pick<RangeDescriptor, 'start' | 'end'>): RangeDescriptor => {
+    return { id, service: 'inbox', epoch, replicas: [], ...bounds }
+  }
+  const readerOf = (range: RangeDescriptor) => new BoundedReader(engineReader(engine, 'inbox'), range)
+  const keyOf = (name: string) => inboxStart(TENANT, name as InboxId)
+  /** Applies an entry, and gives what the observer is to hear of it. */
+  const attach = (range: RangeDescriptor, name: string) => {
+    const command: Command = {
+      ...{ type: 'attach', key: keyOf(name), connection: name, node: 'n1', nodeIncarnation: 1, cleanStart: false },
+      ...{ expirySeconds: 60, will: null, user: '', address: '', protocol: 5, limits: LIMITS },
+    }
+    const reader = readerOf(range)
+    const context = { nowMs: START_MS, index: 1, boundary: range }
+    const { writes, effects } = inboxCoprocessor.mutate([command], reader, context)
+    engine.land({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
+    return () => observer.applied(range, { ...context, writes, effects, leader: true, reader })
+  }
+  const [left, right] = [rangeOf('r1', { end: keyOf('m') }), rangeOf('r2', { start: keyOf('m') })]
+  for (const range of [left, right]) observer.opened(range, readerOf(range))
+  attach(left, 'a')()
+  attach(right, 'x')()
+  const all = rangeOf('r1', {})
+  // Both entries have landed before the first is told of.
+  const tell = attach(all, 'b')
+  observer.merged(all, right, readerOf(all))
+  tell()
+  expect(observer.stats()).toMatchObject({ sessions: 3, attached: 3 })
+  observer.closed(all)
+  expect(observer.stats()).toMatchObject({ sessions: 0, attached: 0 })
+})

@@ -1,0 +1,86 @@
+import { expect, test } from 'vitest'
+import type { ServiceName } from '../../../src/kv/range/coprocessor.ts'
+import { Availability, type NodeView, type RangeState } from '../../../src/kv/controller/availability.ts'
+import { decodeReport, encodeReport, NO_FAULTS } from '../../../src/kv/controller/node-report.ts'
+
+type Faults = Record<string, Partial<NodeView>>
+
+/** The first voter leads, unless it is down. Each letter is a node. */
+function range(service: ServiceName, voters: string): RangeState {
+  const replicas = [...voters].map((store, index) => ({ store, replica: index + 1, role: 'voter' as const }))
+  const epoch = { version: 1, confVersion: 1 }
+  const descriptor = { id: `${service}-1`, service, start: undefined, end: undefined, epoch, replicas }
+  return { descriptor, leader: voters[0]!, stuck: false }
+}
+
+const RANGES = [range('cluster', 'abcde'), range('dist', 'abc'), range('inbox', 'cde')]
+
+function viewFrom(self: string, faults: Faults, ranges = RANGES): Availability {
+  const nodes = [...'abcde'].map((id): [string, NodeView] => {
+    const flags = { up: true, servesClients: true, draining: false, blocked: false, diskFull: false }
+    return [id, { id, name: id, ...flags, failedLinks: new Set(), halted: new Set(), ...faults[id] }]
+  })
+  return new Availability({ self, nodes: new Map(nodes), members: [...'abcde'], ranges, gaps: [] })
+}
+
+const each = (ids: string, fault: Partial<NodeView>): Faults => Object.fromEntries([...ids].map((id) => [id, fault]))
+const links = (ids: string) => ({ failedLinks: new Set(ids) })
+const DOWN = { up: false }
+
+test.each<[string, Faults, string]>([
+  ['no fault', {}, ''],
+  ['no other node can dial it', each('abcd', links('e')), 'e'],
+  ['a link between followers is down', { b: links('d') }, ''],
+  ['a link to a leader is down', { e: links('a') }, 'e'],
+  ['its disk is full', { b: { diskFull: true } }, 'b'],
+  ["its disk and the leaders' disks are full", each('abc', { diskFull: true }), ''],
+  ['its disk is full and the others are drained', { ...each('acde', { draining: true }), b: { diskFull: true } }, ''],
+  ['its disk is full and the others load routes', { ...each('acde', { blocked: true }), b: { diskFull: true } }, ''],
+  ['its routes have halted', { b: { halted: new Set(['dist-1']) } }, 'b'],
+  ['its inbox replica has halted', { d: { halted: new Set(['inbox-1']) } }, ''],
+  ['all replicas have halted', each('abcde', { halted: new Set(['dist-1']) }), ''],
+  ['two nodes are down', each('ab', DOWN), ''],
+  ['three nodes are down', each('cde', DOWN), 'ab'],
+  ['three nodes without clients are down', each('cde', { up: false, servesClients: false }), ''],
+])('nodes that give way when %s', (_name, faults, expected) => {
+  const running = [...'abcde'].filter((id) => faults[id]?.up !== false)
+  expect(running.filter((id) => viewFrom(id, faults).betterElsewhere() !== null).join('')).toBe(expected)
+})
+
+test('whichever links fail, at least one node stays ready', () => {
+  const pairs = [...'abcde'].flatMap((a) => [...'abcde'].filter((b) => a < b).map((b) => [a, b] as const))
+  for (let mask = 0; mask < 2 ** pairs.length; mask++) {
+    const failed = pairs.filter((_, bit) => mask & (1 << bit))
+    const linksOf = (id: string) => links(failed.flatMap(([a, b]) => (a === id ? b : [])).join(''))
+    const faults = Object.fromEntries([...'abcde'].map((id) => [id, linksOf(id)]))
+    expect([...'abcde'].some((id) => viewFrom(id, faults).betterElsewhere() === null)).toBe(true)
+  }
+})
+
+test.each<[string, Faults, number]>([
+  ['a', {}, 0],
+  ['abc', {}, 1],
+  ['abc', each('e', DOWN), 1],
+  ['abc', each('c', DOWN), 0],
+  ['abc', { c: links('a') }, 0],
+  ['abc', each('bc', DOWN), 0],
+  ['abcde', {}, 2],
+  ['abcde', { e: { halted: new Set(['inbox-1']) } }, 1],
+])('failures tolerated with voters %s and faults %j', (voters, faults, expected) => {
+  const ranges = [range('cluster', 'abcde'), range('inbox', voters)]
+  expect(viewFrom('a', faults, ranges).tolerance().nodeFailures).toBe(expected)
+})
+
+test('a drained node counts as stopped when another one is drained', () => {
+  expect(viewFrom('a', {}).rangesNeedingSelf()).toEqual([])
+  expect(viewFrom('a', { b: { draining: true } }).rangesNeedingSelf()).toEqual(['dist-1'])
+})
+
+test('the gossiped report keeps its format, and a malformed one shows no faults', () => {
+  const report = { blocked: true, failedLinks: ['a'], halted: ['dist-1'] }
+  const text = '{"blocked":true,"failedLinks":["a"],"halted":["dist-1"]}'
+  expect(encodeReport(report)).toBe(text)
+  expect(decodeReport(Buffer.from(text))).toEqual(report)
+  for (const bad of ['', 'null', '{"failedLinks":7,"halted":[1]}'])
+    expect(decodeReport(Buffer.from(bad))).toEqual(NO_FAULTS)
+})

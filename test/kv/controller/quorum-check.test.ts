@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest'
+import { hasMajority, isCutOff } from '../../../src/kv/controller/quorum-check.ts'
+
+const voter = (store: string) => ({ store, replica: 1, role: 'voter' }) as const
+const rangeOn = (...stores: string[]) => ({
+  replicas: [...stores.map(voter), { ...voter('z'), role: 'learner' as const }],
+})
+
+test.each([
+  ['two of three', ['a', 'b'], true],
+  ['one of three, and a learner', ['a', 'z'], false],
+])('%s', (_, near, expected) => {
+  expect(hasMajority(rangeOn('a', 'b', 'c'), new Set(near))).toBe(expected)
+})
+
+test('a node is cut off from a service when no range has a majority, and not when one of many has none', () => {
+  const ranges = [rangeOn('a', 'b', 'c'), rangeOn('c', 'd', 'e')]
+  expect(isCutOff(ranges, new Set(['a', 'd']))).toBe(true)
+  expect(isCutOff(ranges, new Set(['a', 'b']))).toBe(false)
+  expect(isCutOff([], new Set(['a']))).toBe(false)
+})

@@ -1,0 +1,13 @@
+import { expect, test } from 'vitest'
+import { Forgotten } from '../../../src/kv/controller/unknown-stores.ts'
+
+test('a store that gossip knows no more is missed since it was so first, until it is known again or nobody names it', () => {
+  const forgotten = new Forgotten()
+  const look = (nowMs: number, known: string[], named = ['a', 'b', 'lost', 'b', 'lost']) =>
+    Object.fromEntries(forgotten.look(named, new Set(known), nowMs))
+  expect(look(1_000, ['a'])).toEqual({ b: 0, lost: 0 })
+  expect(look(61_000, ['a', 'b'])).toEqual({ lost: 60_000 })
+  expect(look(62_000, ['a'])).toEqual({ b: 0, lost: 61_000 })
+  expect(look(63_000, ['a', 'b'], ['a', 'b'])).toEqual({})
+  expect(look(64_000, ['a', 'b'])).toEqual({ lost: 0 })
+})

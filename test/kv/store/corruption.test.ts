@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
+import { type Logger, silentLogger } from '../../../src/base/logging.ts'
+import { readFailed } from '../../../src/kv/engine/disk/errors.ts'
+import { queryFailed } from '../../../src/kv/store/health/corruption.ts'
+
+function replica(sole: boolean) {
+  const said: string[] = []
+  const halted: string[] = []
+  const log = { ...silentLogger, error: (_fields: object, text: string) => void said.push(text) } as Logger
+  const host = { id: 'r', group: { sole }, range: { halt: (reason: string) => void halted.push(reason) } }
+  return { said, halted, fail: (cause: unknown) => queryFailed(host, cause, log) }
+}
+
+test('a replica with damaged data is halted where others have them, and goes on where it is the only one', () => {
+  const damaged = readFailed(new Error('Corruption: block checksum mismatch'))
+  for (const sole of [true, false]) {
+    const { said, halted, fail } = replica(sole)
+    for (let i = 0; i < 3; i++) expect(fail(damaged)).toBe(damaged)
+    expect(said).toEqual([expect.stringMatching(/^Some data of range "r" cannot be read: .*Corruption/)])
+    expect(new Set(halted).size).toBe(sole ? 0 : 1)
+  }
+})
+
+test('what else may be wrong with a query concerns its caller only', () => {
+  const { said, halted, fail } = replica(false)
+  const refused = new BrokerError('STORAGE_FAILED', 'Cannot read a record')
+  expect(fail(refused)).toBe(refused)
+  expect(fail(new Error('no such key'))).toMatchObject({ code: 'INVALID_ARGUMENT' })
+  expect([said, halted]).toEqual([[], []])
+})

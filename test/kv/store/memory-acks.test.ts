@@ -1,0 +1,159 @@
+import { expect, test } from 'vitest'
+import type { Show } from '../../../src/kv/store/write-batch.ts'
+import { tellReceived } from '../../../src/kv/store/replica/memory-acks.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { World } from '../../sim/world.ts'
+import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
+
+const STORES = ['s1', 's2', 's3']
+
+/** A group whose leader is known; `append` tells what its caller has heard so far, in order. */
+async function setup(stores = STORES) {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+  let early = 0
+  const cluster = new SimulatedCluster({
+    ...{ world, stores, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver(), codec: true },
+    sending: (_from, _to, packets) => {
+      for (const packet of packets) if (packet.type === 'raft' && packet.message.type === 'received') early++
+    },
+  })
+  const client = cluster.client()
+  const append = (word: string, waitsForLess = true) => {
+    const heard: string[] = []
+    const command: ToyCommand = { type: 'append', key: 'a', word }
+    const options = waitsForLess ? { received: (tag: number) => void heard.push(`received ${tag}`) } : {}
+    client.mutateWith(bytes('ka'), command, (error) => heard.push(error === null ? 'done' : error.message), options, 7)
+    return heard
+  }
+  const first = append('x', false)
+  await world.runUntil(() => first.length > 0)
+  const leader = cluster.leader('inbox-1')!
+  const others = stores.filter((each) => each !== leader)
+  const readElsewhere = () => world.resolve(cluster.client().query(bytes('ka'), { key: 'a' }))
+  return { world, cluster, readElsewhere, append, leader, others, earlyMessages: () => early }
+}
+
+test('who waits only until a majority has received a command does not wait for its disks', async () => {
+  const { world, cluster, append, others } = await setup()
+  for (const name of others) cluster.engine(name).hang()
+  const one = append('y')
+  const two = append('z', false)
+  await world.run(300)
+  expect(one).toEqual(['received 7'])
+  expect(two).toEqual([])
+  for (const name of others) cluster.engine(name).resume()
+  await world.runUntil(() => two.length > 0)
+  expect(one).toEqual(['received 7', 'done'])
+})
+
+test('nor for the disks that an earlier command waits for', async () => {
+  const { world, cluster, append, others } = await setup()
+  for (const name of others) cluster.engine(name).hang()
+  const earlier = append('y', false)
+  await world.run(50)
+  const later = append('z')
+  await world.run(50)
+  expect([earlier, later]).toEqual([[], ['received 7']])
+})
+
+test('what a majority has received outlives the leader, and whoever asked', async () => {
+  const { world, cluster, append, leader, others, readElsewhere } = await setup()
+  const [second, third] = others
+  world.network.partition([third!], [leader])
+  for (const name of others) cluster.engine(name).hang()
+  const heard = append('y')
+  await world.runUntil(() => heard.length > 0, 100)
+  cluster.crash(leader)
+  world.network.detach('client-1')
+  for (const name of [second!, third!]) cluster.engine(name).resume()
+  expect(await readElsewhere()).toBe('x y')
+})
+
+test('where the others are cut off, nobody hears that they have received anything', async () => {
+  const { world, append, leader, others } = await setup()
+  world.network.partition([leader], others)
+  const heard = append('y')
+  await world.run(300)
+  expect(heard).toEqual([])
+  world.network.heal()
+  await world.runUntil(() => heard.length > 1)
+  expect(heard).toEqual(['received 7', 'done'])
+})
+
+test('a new leader owes no more than the answer, which stands for both', async () => {
+  const { world, cluster, append, leader, others } = await setup()
+  world.network.partition([leader], others)
+  const heard = append('y')
+  await world.run(100)
+  cluster.crash(leader)
+  await world.runUntil(() => heard.length > 1)
+  expect(heard).toEqual(['received 7', 'done'])
+})
+
+test('a lone replica has received what is in its memory', async () => {
+  const { world, cluster, append } = await setup(['s1'])
+  cluster.engine('s1').hang()
+  const heard = append('y')
+  await world.run(50)
+  expect(heard).toEqual(['received 7'])
+})
+
+test('where nobody waits for less, replicas say no word more', async () => {
+  const { world, append, earlyMessages } = await setup()
+  const before = append('y', false)
+  await world.runUntil(() => before.length > 0)
+  expect(earlyMessages()).toBe(0)
+  const after = append('z')
+  await world.runUntil(() => after.length > 1)
+  expect(earlyMessages()).toBe(2)
+})
+
+/** Batches of a stream `c`, each an entry of its own from index 1 on; `applied`: the last number that the range has. */
+function told(entries: ([previous: number, first: number] | 'split')[], applied: number, epochVersion = 1): number[] {
+  const heard: number[] = []
+  const underWay = new Map()
+  const proposalOf = (each: (typeof entries)[number]) => {
+    if (each === 'split') return { type: 'act' }
+    const [previous, first] = each
+    const batch = { epochVersion: 1, run: { stream: 'c', previous, first, count: 1 } }
+    const taken = [{ batch, early: true, answer: () => heard.push(first) }]
+    return { type: 'commands', taken }
+  }
+  for (const each of entries) underWay.set(underWay.size + 1, { proposal: proposalOf(each) })
+  const streams = { has: (_: string, number: number) => number <= applied }
+  const range = { streams, check: (version: number) => (version === epochVersion ? null : new Error()) }
+  const shows: Show[] = []
+  const host = { range, group: { established: true } } as never
+  for (const index of [entries.length - 1, entries.length]) tellReceived(host, underWay, index, shows)
+  for (const show of shows) show.answer()
+  return heard
+}
+
+test.each([
+  [
+    'follow on each other',
+    told(
+      [
+        [4, 5],
+        [5, 6],
+      ],
+      4,
+    ),
+    [5, 6],
+  ],
+  [
+    'come behind a gap',
+    told(
+      [
+        [5, 6],
+        [6, 7],
+      ],
+      4,
+    ),
+    [],
+  ],
+  ['come behind a split', told([[4, 5], 'split', [5, 6]], 4), [5]],
+  ['are for the boundary before', told([[4, 5]], 4, 2), []],
+])('of commands that %s only those are told of that will be applied, once', (_, heard, expected) => {
+  expect(heard).toEqual(expected)
+})

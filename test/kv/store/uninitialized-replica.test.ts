@@ -1,0 +1,93 @@
+import { expect, test } from 'vitest'
+import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
+import { emptyRange } from '../../../src/kv/snapshot/index.ts'
+import { newcomerRecord } from '../../../src/kv/store/replica/uninitialized-replica.ts'
+import type { Packet } from '../../../src/kv/store/transport/packet.ts'
+import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { World } from '../../sim/world.ts'
+import { bytes, Toy, ToyObserver } from '../toy.ts'
+import { setup } from './merge-setup.ts'
+
+test('a state that was not ended is taken away again, but not what another range has by now', async () => {
+  const { world, cluster, append, read } = setup({ stores: ['s1'] })
+  await world.resolve(append('z', 'x'))
+  const engine = cluster.engine('s1')
+  const descriptor: RangeDescriptor = {
+    ...{ id: 'inbox-9', service: 'inbox', epoch: { version: 2, confVersion: 2 } },
+    ...{ start: undefined, end: undefined, replicas: [{ store: 's1', replica: 2, role: 'learner' }] },
+  }
+  const snapshot = { index: 5, term: 1 }
+  const writes = [
+    ...emptyRange(descriptor, { replica: 2, snapshot, boundaries: [{}] }, []),
+    newcomerRecord(descriptor, 2, snapshot),
+    ...RangeLog.begin(engine, descriptor.id, 0, 0).writes.map((write) => ({ family: 'raft', write }) as const),
+  ]
+  await world.resolve(engine.write({ writes, sync: true }))
+  cluster.crash('s1')
+  cluster.start('s1')
+  await world.run(200)
+  expect(await world.resolve(read('z'))).toBe('x')
+})
+
+test('a replica that waits for its state is not made a second time by a late state from before the split', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+  const late: Packet[] = []
+  let delays = true
+  const cluster = new SimulatedCluster({
+    ...{ world, stores: ['s1', 's2', 's3', 's4'], voters: 3 },
+    ...{ coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+    altering: (packets) =>
+      packets.filter((each) => {
+        const isLate = delays && each.type === 'snapshot' && !each.toSender
+        if (isLate) late.push(each)
+        return !isLate
+      }),
+  })
+  const client = cluster.client()
+  const append = (key: string) => client.mutate(bytes(`k${key}`), { type: 'append', key, word: 'x' })
+  await world.resolve(Promise.all([append('a'), append('z')]))
+  const leader = cluster.leader('inbox-1')!
+  await world.resolve(cluster.store(leader).change('inbox-1', [{ store: 's4', role: 'learner' }]))
+  await world.runUntil(() => late.length > 0)
+  await world.resolve(cluster.store(leader).split('inbox', bytes('km')))
+  // Both parts have offered their states by now.
+  await world.runUntil(() => late.length > 1)
+  delays = false
+  cluster.store('s4').receive(leader, late.slice(0, 1))
+  const served = () => cluster.store('s4').ranges().length
+  await world.runUntil(() => served() === 2, 30_000)
+  await world.run(1_000)
+  cluster.crash('s4')
+  cluster.start('s4')
+  expect(served()).toBe(2)
+  await world.resolve(Promise.all([append('a'), append('z')]))
+  await world.runUntil(() => (cluster.observer('s4') as ToyObserver).state.get('kz') === 'x x')
+})
+
+test('who is being given a state votes when its sender dies', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+  const stores = ['s1', 's2', 's3']
+  let chunks = 0
+  const cluster = new SimulatedCluster({
+    ...{ world, stores, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
+    store: { snapshotBytesPerSecond: 600_000, limits: { logBytesGroup: 100_000, logBytesMax: 200_000 } },
+    sending: (_from, _to, packets) => {
+      for (const each of packets) if (each.type === 'snapshot' && each.message.type === 'chunk') chunks++
+    },
+  })
+  const client = cluster.client()
+  const append = (key: string, word: string) => client.mutate(bytes(`k${key}`), { type: 'append', key, word })
+  await world.resolve(append('a', 'x'))
+  const leader = cluster.leader('inbox-1')!
+  const away = stores.find((each) => each !== leader)!
+  cluster.crash(away)
+  for (let i = 0; i < 20; i++) await world.resolve(append(`${i}`, 'w'.repeat(100_000)))
+  cluster.start(away)
+  await world.runUntil(() => chunks > 5)
+  cluster.crash(leader)
+  const deadMs = world.clock.monotonic()
+  expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
+  // An election, and the state from the next leader; not the 30 s after which a silent sender is given up.
+  expect(world.clock.monotonic() - deadMs).toBeLessThan(12_000)
+})

@@ -1,0 +1,73 @@
+import { expect, test } from 'vitest'
+import { Roster } from '../../../src/base/slot-list.ts'
+import type { Connection } from '../../../src/mqtt/connection/connection.ts'
+import type { FrontEnd } from '../../../src/mqtt/connection/context.ts'
+import { Sweep } from '../../../src/mqtt/connection/keep-alive.ts'
+import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
+import { Harness } from './harness.ts'
+
+/** Sweeps connections that hold a byte each, in turns of `turnMs`; `between` is called between two of them. */
+function sweep(count: number, turnMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
+  const roster = new Roster<Connection>()
+  const perTurn = [0]
+  const connection = {
+    ...{ output: { unsentBytes: 0 }, heldBytes: 1, traffic: new Traffic(), outbound: null, deadlineMs: Infinity },
+    use: { addMemory: () => {} },
+    noteUnsent: () => perTurn[perTurn.length - 1]!++,
+  } as unknown as Connection
+  const removes = Array.from({ length: count }, () => roster.add(connection))
+  const later: (() => void)[] = []
+  const clock = { monotonic: () => (perTurn.length - 1) * turnMs }
+  const front = { clock, defer: (next: () => void) => void later.push(next) } as FrontEnd
+  const told: number[] = []
+  new Sweep(roster, front, 1).run((heldBytes) => told.push(heldBytes))
+  while (later.length > 0) {
+    between(() => roster.add(connection), removes)
+    perTurn.push(0)
+    later.shift()!()
+  }
+  return { perTurn, told }
+}
+
+test('few connections are swept at once', () => {
+  expect(sweep(0, 0)).toEqual({ perTurn: [0], told: [0] })
+  expect(sweep(128, 0)).toEqual({ perTurn: [128], told: [128] })
+})
+
+test('a quiet event loop has its turn after each 128 connections', () => {
+  const { perTurn, told } = sweep(100_000, 0.1)
+  expect([Math.max(...perTurn), told]).toEqual([128, [100_000]])
+})
+
+test('a busy one sweeps more at a time, and is through before the next tick', () => {
+  const { perTurn, told } = sweep(100_000, 10)
+  expect([Math.max(...perTurn), (perTurn.length - 1) * 10, told]).toEqual([5_000, 200, [100_000]])
+})
+
+test('it ends however many come meanwhile, and where all have gone', () => {
+  const crowd = (add: () => void) => Array.from({ length: 200 }, add)
+  expect(sweep(1_000, 0, crowd).told).toEqual([1_000])
+  const leave = (_: unknown, removes: (() => void)[]) => removes.map((remove) => remove())
+  expect(sweep(1_000, 0, leave).told).toEqual([128])
+})
+
+test('of many clients, the last one too is closed in silence, and what they hold is counted once', async () => {
+  const harness = await new Harness().start()
+  const clients = Array.from({ length: 300 }, () => harness.begin({ keepAliveSeconds: 2 }))
+  for (const client of clients) await client.expect('connack')
+  const run = async (ms: number) => {
+    for (let left = ms; left > 0; left -= 250) {
+      await harness.run(250)
+      await harness.settle()
+    }
+  }
+  // The beginning of a packet.
+  for (const { transport } of clients) transport.send(Buffer.from([0x30, 10, 0]))
+  await run(1_000)
+  const held = harness.metric('flockmq_mqtt_held_bytes')
+  expect(held).toBeGreaterThanOrEqual(300 * 3)
+  expect(harness.metric('flockmq_tenant_held_bytes')).toBe(held)
+  expect(clients.filter(({ closed }) => closed)).toHaveLength(0)
+  await run(2_500)
+  expect(clients.filter(({ closed }) => closed)).toHaveLength(300)
+})

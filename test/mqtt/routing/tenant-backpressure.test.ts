@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { Backlog } from '../../../src/mqtt/routing/tenant-backpressure.ts'
+
+const [a, b] = ['a', 'b'] as [TenantId, TenantId]
+
+test('a tenant may have much under way while it is alone, little beside another one, and much again later', () => {
+  const backlog = new Backlog()
+  const isOver = (tenant: TenantId, size: number) => {
+    const over = backlog.add(tenant, size)
+    backlog.remove(tenant, size)
+    return over
+  }
+  expect([isOver(a, 30_000), isOver(a, 40_000)]).toEqual([false, true])
+  expect([isOver(b, 1), isOver(a, 1_000), isOver(a, 2_000)]).toEqual([false, false, true])
+  isOver(a, 300_000)
+  expect(isOver(a, 30_000)).toBe(false)
+})
+
+test('what one tenant has under way adds up, and does not count for another', () => {
+  const backlog = new Backlog()
+  expect([b, a, a, b].map((tenant) => backlog.add(tenant, tenant === a ? 600 : 1))).toEqual([false, false, true, false])
+})

@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest'
+import type { InboxId, TenantId } from '../../src/base/ids.ts'
+import { inboxStart } from '../../src/inbox/index.ts'
+import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
+import { hasStoredData } from '../../src/node/has-data.ts'
+
+test('what the broker notes of its nodes is nobody’s data; one session is', async () => {
+  const engine = new MemoryEngine()
+  const put = (key: Uint8Array) =>
+    engine.write({
+      writes: [{ family: 'inbox', write: { type: 'put', key, value: Uint8Array.of(1) } }],
+      sync: false,
+    })
+  expect(hasStoredData(engine)).toBe(false)
+  // Where the range begins: the time index, and the lease of a node.
+  await put(Uint8Array.of(0, 0))
+  await put(Uint8Array.of(0, 2, 110, 49))
+  expect(hasStoredData(engine)).toBe(false)
+  await put(inboxStart('a' as TenantId, 'c' as InboxId))
+  expect(hasStoredData(engine)).toBe(true)
+})

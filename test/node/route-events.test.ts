@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest'
+import { BrokerError } from '../../src/base/errors.ts'
+import type { TenantId } from '../../src/base/ids.ts'
+import type { RouteChange } from '../../src/dist/index.ts'
+import { tellRoutes } from '../../src/node/route-events.ts'
+import type { EventBus } from '../../src/plugin/index.ts'
+
+test('a route that could not be taken back is told of, but not where this node stops: others take it back', () => {
+  const told: unknown[] = []
+  const events = { enabled: () => true, report: (...event: unknown[]) => told.push(event) } as unknown as EventBus
+  const receiver = { kind: 'node', node: 'n1' } as const
+  const change: RouteChange = { op: 'remove', tenant: 't' as TenantId, filter: 'a/#', receiver, incarnation: 1 }
+  const tell = tellRoutes(events)
+  tell(change, new BrokerError('CLOSED', 'The client of "dist" is closed'))
+  expect(told).toEqual([])
+  tell(change, new BrokerError('TIMEOUT', 'Cannot run a command in time'))
+  const detail = { filter: 'a/#', receiver: 'node', reason: 'timeout', message: 'Cannot run a command in time' }
+  expect(told).toEqual([['route.failed', 't', '', 0, detail]])
+})
+
+test('routes that were added and removed are told of', () => {
+  const told: unknown[] = []
+  const events = { enabled: () => true, report: (...event: unknown[]) => told.push(event) } as unknown as EventBus
+  const route = {
+    tenant: 't' as TenantId,
+    filter: 'a/#',
+    receiver: { kind: 'node', node: 'n1' },
+    incarnation: 1,
+  } as const
+  for (const op of ['add', 'remove'] as const) tellRoutes(events)({ op, ...route }, null)
+  const detail = { filter: 'a/#', receiver: 'node' }
+  expect(told).toEqual(['route.added', 'route.removed'].map((type) => [type, 't', '', 0, detail]))
+})

@@ -1,0 +1,56 @@
+import { expect, test } from 'vitest'
+import { silentLogger } from '../../src/base/logging.ts'
+import type { DistService } from '../../src/dist/index.ts'
+import type { LocalTable } from '../../src/mqtt/index.ts'
+import { NodeRoutes } from '../../src/node/route-gc.ts'
+import { World } from '../sim/world.ts'
+
+test('routes that an earlier run of the node had asked for go, whenever they come', async () => {
+  const world = new World({ seed: 1 })
+  const fenced: string[] = []
+  const state = { ready: false, oldestRoute: 7, fails: true }
+  const dist = {
+    ready: () => state.ready,
+    fence: async (node: string, below: number) => {
+      fenced.push(`${node} ${below}`)
+      if (state.fails) throw new Error('no quorum')
+      return 1
+    },
+  } as unknown as DistService
+  const routes = new NodeRoutes({ dist, table: state as unknown as LocalTable, clock: world.clock, log: silentLogger })
+  routes.sweep('n1')
+  await world.run(25_000)
+  expect(fenced).toEqual([]) // they are being loaded
+  state.ready = true
+  await world.run(20_000)
+  state.fails = false
+  state.oldestRoute = 9
+  await world.run(20_000)
+  expect(fenced).toEqual(['n1 7', 'n1 9'])
+  routes.stop()
+  await world.run(60_000)
+  expect(fenced).toHaveLength(2)
+})
+
+test('while its own routes are made again, a node does not say that it knows all', async () => {
+  const world = new World({ seed: 1 })
+  const said: string[] = []
+  const dist = {
+    doubt: () => {
+      said.push('doubts')
+      return () => said.push('is sure')
+    },
+  } as unknown as DistService
+  let tries = 0
+  const table = {
+    renew: async () => {
+      said.push('renews')
+      if (++tries === 1) throw new Error('no quorum')
+    },
+  } as unknown as LocalTable
+  const routes = new NodeRoutes({ dist, table, clock: world.clock, log: silentLogger })
+  const done = routes.renew(2)
+  await world.run(2_000)
+  await done
+  expect(said).toEqual(['doubts', 'renews', 'renews', 'is sure'])
+})

@@ -1,0 +1,58 @@
+import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
+
+/** Of the cluster that tests are to run in, the broker under test included: it comes last, and leads nothing. */
+const NODES = Number(process.env.TEST_NODES ?? 1)
+const POLL_MS = 50
+
+interface Range {
+  leader: { node: string } | null
+  replicas: { kind: string }[]
+}
+
+/**
+ * The other nodes of a broker under test. What clients see of it must be the same where its ranges are led elsewhere:
+ *
+ *     npm run build && TEST_NODES=3 npx vitest run --hookTimeout=120000 test/conformance test/clients
+ */
+export class Company {
+  readonly #nodes: CliProcess[] = []
+  #api = ''
+  /** For the broker that joins. */
+  settings: readonly string[] = []
+
+  /** Null where tests run with a broker alone. */
+  static async start(folder: string, settings: readonly string[]): Promise<Company | null> {
+    if (NODES === 1) return null
+    const company = new Company()
+    for (let i = 1; i < NODES; i++) await company.#add(`${folder}/n${i}`, [...settings, `node.name=n${i}`])
+    return company
+  }
+
+  /** Resolves when every range has its replicas. */
+  async whole(): Promise<void> {
+    const isWhole = ({ leader, replicas }: Range) =>
+      leader !== null && replicas.filter(({ kind }) => kind === 'voter').length === Math.min(3, NODES)
+    for (;;) {
+      const { ranges } = (await (await fetch(`${this.#api}/api/v1/ranges`)).json()) as { ranges: Range[] }
+      // `cluster`, `dist`, `inbox` and `retain`.
+      if (ranges.length >= 4 && ranges.every(isWhole)) return
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+    }
+  }
+
+  async stop(): Promise<void> {
+    for (const node of this.#nodes) node.kill('SIGTERM')
+    await Promise.all(this.#nodes.map(({ finished }) => finished))
+  }
+
+  async #add(data: string, settings: readonly string[]): Promise<void> {
+    const sets = [...settings, ...this.settings].flatMap((setting) => ['--set', setting])
+    const node = await spawnCli(['start', '--data', data, ...ANY_PORTS, ...sets])
+    this.#nodes.push(node)
+    await node.waitFor(/^ready /m)
+    if (this.#nodes.length > 1) return
+    this.#api = /^listening {2}api \(http\) (\S+)$/m.exec(node.stdout)![1]!
+    const [, seed] = /^listening {2}cluster \(\S+\) (\S+)$/m.exec(node.stdout)!
+    this.settings = [`cluster.seeds=[${seed}]`]
+  }
+}

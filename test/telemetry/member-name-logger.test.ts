@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest'
+import { namingLog } from '../../src/telemetry/member-name-logger.ts'
+
+test('hosts have their names in sentences, and their ids in fields', () => {
+  const lines: [string, object, string][] = []
+  const keep = (level: string) => (fields: object, message: string) => void lines.push([level, fields, message])
+  const log = namingLog(
+    { debug: keep('debug'), info: keep('info'), warn: keep('warn'), error: keep('error') },
+    (id) => ({ i1: 'n1', i2: 'n2' })[id] ?? null,
+  )
+  log.info({ host: 'i1', by: 'i2' }, 'Host i1 is asked, says i2')
+  log.warn({ host: 'i9' }, 'Host i9 is i1')
+  log.error({}, 'i1')
+  log.debug({ host: 1 }, 'i2')
+  log.info({ hosts: ['i1', 'i2'] }, 'i1 and i2 leave')
+  expect(lines).toEqual([
+    ['info', { host: 'i1', by: 'i2' }, 'Host n1 is asked, says n2'],
+    ['warn', { host: 'i9' }, 'Host i9 is i1'],
+    ['error', {}, 'i1'],
+    ['debug', { host: 1 }, 'i2'],
+    ['info', { hosts: ['i1', 'i2'] }, 'n1 and n2 leave'],
+  ])
+})

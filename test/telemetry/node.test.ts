@@ -1,0 +1,126 @@
+/** What a real node tells of itself, against what the README promises. */
+import { spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { readdirSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { connectAsync, type MqttClient } from 'mqtt'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
+import { NEEDS, type Row, TABLE } from './table.ts'
+
+let broker: TestBroker
+let client: MqttClient
+/** Takes what the node pushes. */
+const influx = createServer(async (request, response) => {
+  const lines = await text(request)
+  response.writeHead(204).end()
+  influx.emit('lines', lines)
+})
+
+beforeAll(async () => {
+  influx.listen(0, '127.0.0.1')
+  await once(influx, 'listening')
+  const sys = ['enabled=true', 'periodSeconds=1', 'tenant=ops'].map((setting) => `mqtt.sys.${setting}`)
+  const url = `http://127.0.0.1:${(influx.address() as AddressInfo).port}/write?db=flockmq`
+  const push = [`url=${url}`, 'periodSeconds=1'].map((setting) => `metrics.influx.${setting}`)
+  broker = await startBroker({ set: [TEST_AUTH, 'node.name=n1', ...sys, ...push] })
+  client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { clientId: 'stays', clean: false })
+})
+afterAll(async () => {
+  await client?.endAsync()
+  await broker?.stop()
+  influx.close().closeAllConnections()
+})
+
+type Exposed = Omit<Row, 'need'>
+
+const figures = async () => (await fetch(`${broker.api}/metrics`)).text()
+
+async function scrape(): Promise<Exposed[]> {
+  return (await figures()).split('# HELP ').flatMap((part) => {
+    const [, name, help, type] = /^(flockmq_\w+) (.*?)\.?\n# TYPE \w+ (\w+)\n/.exec(part) ?? []
+    if (name === undefined) return []
+    const labels = new Set([...part.matchAll(/[{,](\w+)="/g)].map(([, label]) => label!))
+    labels.delete('le')
+    return [{ name, type: type!, labels: [...labels], meaning: help! }]
+  })
+}
+
+test('the table of the README has every metric, with its type, its labels and its meaning', async () => {
+  await client.subscribeAsync('a/#', { qos: 1 })
+  await client.publishAsync('a/b', 'x', { qos: 1, retain: true })
+  const exposed = await scrape()
+  expect(exposed.length).toBeGreaterThan(150)
+  expect(exposed.map(({ name }) => name)).toContain('flockmq_tenant_sessions')
+  const rows = new Map(TABLE.map(({ need: _, ...row }) => [row.name, row]))
+  for (const metric of exposed) expect(rows.get(metric.name)).toEqual(metric)
+
+  // What this node has no reason to tell is named in the source.
+  const files = readdirSync('src', { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
+  const source = files.map((file) => readFileSync(`src/${file}`, 'utf8')).join('')
+  const told = new Set(exposed.map(({ name }) => name))
+  expect([...rows.keys()].filter((name) => !told.has(name) && !source.includes(`'${name}'`))).toEqual([])
+})
+
+test('retained messages are counted by tenant', async () => {
+  const owner = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'shop/u' })
+  for (const topic of ['a', 'b']) await owner.publishAsync(topic, 'x', { qos: 1, retain: true })
+  await owner.endAsync()
+  expect(await figures()).toMatch(/^flockmq_tenant_retain_topics{tenant="shop"} 2$/m)
+  expect(await figures()).toMatch(/^flockmq_tenant_retain_bytes{tenant="shop"} [1-9]\d+$/m)
+})
+
+test('failed logins are counted by tenant, and strangers add no names', async () => {
+  const login = (username: string) => connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username, reconnectPeriod: 0 })
+  await (await login('acme/u')).endAsync()
+  for (const tenant of ['acme', 'made-up', '(other)']) await expect(login(`${tenant}/bad`)).rejects.toThrow()
+  expect((await figures()).match(/^flockmq_tenant_auth_failures_total.*/gm)).toEqual([
+    'flockmq_tenant_auth_failures_total{tenant="(other)"} 2',
+    'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
+  ])
+  expect(await figures()).not.toContain('made-up')
+})
+
+const hasPromtool = spawnSync('promtool', ['--version']).status === 0
+
+test.skipIf(!hasPromtool)("promtool finds no fault in a scrape (skipped without Debian's prometheus)", async () => {
+  const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], {
+    input: await figures(),
+    encoding: 'utf8',
+  })
+  expect({ status, said: stdout + stderr }).toEqual({ status: 0, said: '' })
+})
+
+test('each metric answers a need, and each need has one', () => {
+  expect([...new Set(TABLE.map(({ need }) => need))].sort()).toEqual([...NEEDS].sort())
+})
+
+test('clients of the chosen tenant read $SYS topics, and no others', async () => {
+  const operator = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'ops/me' })
+  const wanted = new Set(['$SYS/broker/clients/connected 2', '$SYS/broker/nodes/n1/clients/connected 2'])
+  const others: string[] = []
+  client.on('message', (topic) => void others.push(topic))
+  await client.subscribeAsync('$SYS/#')
+  await new Promise<void>((resolve) => {
+    operator.on('message', (topic, payload) => {
+      wanted.delete(`${topic} ${payload}`)
+      if (wanted.size === 0) resolve()
+    })
+    operator.subscribe('$SYS/#')
+  })
+  // Retained: whoever comes later has them at once.
+  const late = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'ops/late' })
+  const retained = new Promise((resolve) => late.once('message', (_topic, _payload, { retain }) => resolve(retain)))
+  await late.subscribeAsync('$SYS/broker/version')
+  expect(await retained).toBe(true)
+  expect(others.filter((topic) => topic.startsWith('$SYS'))).toEqual([])
+  for (const one of [operator, late]) await one.endAsync()
+})
+
+test('the figures of /metrics are pushed, with the name of the node', async () => {
+  const [lines] = await once(influx, 'lines')
+  expect(lines).toMatch(/^flockmq_node_ready,node=n1 value=1 \d{19}$/m)
+  expect(lines).toMatch(/^flockmq_mqtt_connections,node=n1 value=\d+ \d{19}$/m)
+})

@@ -1,0 +1,76 @@
+import { expect, test } from 'vitest'
+import { HybridClock } from '../../src/base/hlc.ts'
+import { silentLogger } from '../../src/base/logging.ts'
+import type { Message } from '../../src/base/message.ts'
+import type { Answerer, Control, Question } from '../../src/rpc/admin-rpc.ts'
+import type { Member } from '../../src/cluster/member-list.ts'
+import { readFigures } from '../../src/telemetry/node-stats.ts'
+import { SysPublisher } from '../../src/telemetry/sys-publisher.ts'
+import { World } from '../sim/world.ts'
+
+/** Nodes `a`, `b`, ... that answer each other at once; those in `enabled` are to publish. */
+function clusterOf(names: string, enabled: string) {
+  const world = new World({ seed: 1 })
+  const answerers = new Map<string, Answerer>()
+  const dead = new Set<string>()
+  const published: { by: string; tenant: string; message: Message }[] = []
+  for (const id of names) {
+    const control = {
+      handle: (_ask: string, answerer: Answerer) => void answerers.set(id, answerer),
+      ask: async (node: string, question: Question) => {
+        if (dead.has(node)) throw new Error('It is gone')
+        return answerers.get(node)!(question)
+      },
+    }
+    const members = () =>
+      [...names].map(
+        (name) => ({ id: name, name: `node/${name}`, state: 'alive', self: name === id }) as unknown as Member,
+      )
+    const publisher = new SysPublisher({
+      options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
+      version: '1',
+      figures: () => readFigures({ connections: 1 }),
+      ...{
+        members,
+        control: control as unknown as Control,
+        clock: world.clock,
+        hlc: new HybridClock(),
+        log: silentLogger,
+      },
+      router: {
+        publishMessage: async (tenant, message) => {
+          if (!dead.has(id)) published.push({ by: id, tenant, message })
+          return 0
+        },
+      },
+    })
+    publisher.start()
+  }
+  /** Who published in the next period, and what of a topic. */
+  const next = async (topic: string) => {
+    published.length = 0
+    await world.run(10_000)
+    const found = published.filter(({ message }) => message.topic === `$SYS/broker/${topic}`)
+    return found.map(({ by, tenant, message }) => `${by} ${tenant} ${Buffer.from(message.payload)}`)
+  }
+  return { next, dead, published }
+}
+
+test('one node publishes for all: the first of those that are to', async () => {
+  const cluster = clusterOf('abcd', 'bd')
+  expect(await cluster.next('clients/connected')).toEqual(['b ops 4'])
+  expect(await cluster.next('nodes/count')).toEqual(['b ops 4'])
+  expect(await cluster.next('nodes/node_c/clients/connected')).toEqual(['b ops 1'])
+  expect(cluster.published.every(({ message }) => message.retain && message.expirySeconds === 30)).toBe(true)
+  cluster.dead.add('b')
+  expect(await cluster.next('clients/connected')).toEqual(['d ops 3'])
+  expect(await cluster.next('nodes/node_b/clients/connected')).toEqual([])
+  cluster.dead.delete('b')
+  expect(await cluster.next('clients/connected')).toEqual(['b ops 4'])
+})
+
+test('by default nobody does', async () => {
+  const cluster = clusterOf('abc', '')
+  expect(await cluster.next('clients/connected')).toEqual([])
+  expect(cluster.published).toEqual([])
+})

@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import { Ledger, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
+import { defaultSettings } from '../../../src/tenant/settings.ts'
+import { tenant } from '../../plugin/helpers.ts'
+
+test.each([
+  [50, 50],
+  [1_000, 100],
+  [10_000, 1_000],
+])('of %i tenants, %i at most are looked at in one tick, and each has new limits within a second', (count, tickMax) => {
+  let limits = defaultSettings()
+  let looks = 0
+  const limitsOf = () => {
+    looks++
+    return limits
+  }
+  const ledger = new Ledger({ limitsOf, allows: null, exceeded: () => {}, hurry: () => {} })
+  const uses = Array.from({ length: count }, (_, i) => ledger.of(tenant(`t${i}`)))
+  let nowMs = 0
+  const run = (ms: number) =>
+    Array.from({ length: ms / TICK_MS }, () => {
+      looks = 0
+      ledger.tick((nowMs += TICK_MS))
+      return looks
+    })
+  expect(Math.max(...run(3_300))).toBe(tickMax)
+  limits = { ...limits, connectsPerSecondMax: 7 }
+  run(1_000)
+  expect(uses.filter(({ rates }) => rates.connectsPerSecond.limit === 7)).toHaveLength(count)
+})

@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest'
+import type { EventBus } from '../../../src/events/event-bus.ts'
+import { Quotas } from '../../../src/tenant/quota/quotas.ts'
+import { defaultSettings } from '../../../src/tenant/settings.ts'
+import type { SettingsSource } from '../../../src/tenant/settings-source.ts'
+import { figuresOf, ManualClock, tenant } from '../../plugin/helpers.ts'
+
+test('tenants at their limits are counted by name up to a thousand, the others together', () => {
+  const clock = new ManualClock()
+  const limits = { ...defaultSettings(), connectsPerSecondMax: 1 }
+  const settings = { of: () => limits, onChange() {} } as unknown as SettingsSource
+  const quotas = new Quotas({ clock, settings, events: { report() {} } as unknown as EventBus })
+  quotas.start()
+  for (let i = 0; i < 1_100; i++) {
+    for (let connect = 0; connect < 5; connect++) quotas.of(tenant(`t${i}`)).rates.connectsPerSecond.take(1)
+  }
+  clock.advance(2_000)
+  quotas.stop()
+  const figures = figuresOf(quotas)
+  expect(Object.keys(figures)).toHaveLength(1_001)
+  expect(figures['flockmq_quota_exceeded_seconds_total{tenant=t7,resource=connectsPerSecond}']).toBe(1)
+  expect(figures['flockmq_quota_exceeded_seconds_total{tenant=(other),resource=connectsPerSecond}']).toBe(100)
+})

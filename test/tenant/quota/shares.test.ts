@@ -1,0 +1,121 @@
+import { describe, expect, test } from 'vitest'
+import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { Ledger, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
+import { fairShare } from '../../../src/tenant/quota/shares.ts'
+import { defaultSettings } from '../../../src/tenant/settings.ts'
+import { seeds } from '../../sim/seeds.ts'
+import { tenant } from '../../plugin/helpers.ts'
+
+describe('the share of a node', () => {
+  test.each([
+    ['alone it is all', [0], [100]],
+    ['nobody wants anything: evenly', [0, 0], [50, 50]],
+    ['one wants all: nearly all, something is left for who begins', [1000, 0], [98.5, 1.5]],
+    ['all want all: evenly', [1000, 1000, 1000, 1000], [25, 25, 25, 25]],
+    ['who wants less gets that, the rest is shared', [10, 1000, 1000], [10, 45, 45]],
+    ['what nobody wants lies on top, evenly', [30, 50], [40, 60]],
+  ])('%s', (_what, wanted, shares) => {
+    const given = wanted.map((_, own) => fairShare(100, wanted, own))
+    expect(given.map((share) => Math.round(share * 10) / 10)).toEqual(shares)
+  })
+})
+
+const QUOTA = 1_000
+const ACME = tenant('acme')
+const SETTINGS = { ...defaultSettings(), connectsPerSecondMax: QUOTA, inboundBytesPerSecondMax: QUOTA }
+
+/** Nodes that ask for as much as their clients want, and tell each other over a network that loses and delays. */
+class Cluster {
+  nowMs = 1_000
+  readonly #random: Random
+  readonly #lossPercent: number
+  readonly #nodes: { name: string; ledger: Ledger; demand: number; owed: number; up: boolean }[]
+  readonly #wires: { atMs: number; deliver: () => void }[] = []
+
+  constructor(random: Random, nodes: number, lossPercent: number) {
+    this.#random = random
+    this.#lossPercent = lossPercent
+    const names = Array.from({ length: nodes }, (_, i) => `n${i}`)
+    this.#nodes = names.map((name) => {
+      const ledger = new Ledger({
+        ...{ limitsOf: () => SETTINGS, allows: null, exceeded: () => {}, hurry: () => {} },
+      })
+      ledger.setOthers(names.filter((other) => other !== name))
+      return { name, ledger, demand: 0, owed: 0, up: true }
+    })
+  }
+
+  /** Uneven: most of it comes to few nodes. */
+  spread(demand: number): void {
+    const weights = this.#nodes.map(({ up }) => (up ? this.#random.below(1_000) ** 3 + 1 : 0))
+    const sum = weights.reduce((a, b) => a + b)
+    for (const [i, node] of this.#nodes.entries()) node.demand = (demand * weights[i]!) / sum
+  }
+
+  kill(): void {
+    this.#nodes[0]!.up = false
+  }
+
+  /** The others find out that it is dead. */
+  bury(): void {
+    const living = this.#nodes.filter(({ up }) => up).map(({ name }) => name)
+    for (const { name, ledger } of this.#nodes) ledger.setOthers(living.filter((other) => other !== name))
+  }
+
+  /** What all nodes together let through. */
+  run(ms: number): number {
+    const before = this.#used()
+    for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += 10) {
+      for (const wire of this.#wires.filter(({ atMs }) => atMs === this.nowMs)) wire.deliver()
+      for (const [i, node] of this.#nodes.entries()) {
+        if (!node.up) continue
+        node.owed += node.demand / 100
+        const rate = node.ledger.of(ACME).rates.connectsPerSecond
+        for (; node.owed >= 1; node.owed--) rate.take(1)
+        // Each at its own time.
+        if ((this.nowMs / 10 + i) % (TICK_MS / 10) === 0 && node.ledger.tick(this.nowMs)) this.#tell(node)
+      }
+    }
+    return this.#used() - before
+  }
+
+  #tell({ name, ledger }: { name: string; ledger: Ledger }): void {
+    const report = ledger.report()
+    for (const other of this.#nodes) {
+      if (other.name === name || this.#random.below(100) < this.#lossPercent) continue
+      const atMs = this.nowMs + 10 * (1 + this.#random.below(5))
+      this.#wires.push({ atMs, deliver: () => other.ledger.heard(name, report, true, atMs) })
+    }
+  }
+
+  #used(): number {
+    return this.#nodes.reduce((sum, { ledger }) => sum + ledger.of(ACME).rates.connectsPerSecond.used, 0)
+  }
+}
+
+describe.each([1, 2, 3, 5, 7])('%i nodes', (nodes) => {
+  test.each(seeds(8))('use the quota, all of it and no more, seed=%i', (seed) => {
+    const random = seededRandom(seed * 100 + nodes)
+    const cluster = new Cluster(random, nodes, 5)
+    const expectQuota = (demand: number, what: string) => {
+      for (let second = 0; second < 3; second++) {
+        const used = cluster.run(1_000)
+        expect(used, `${what}: too much`).toBeLessThanOrEqual(QUOTA * 1.1)
+        expect(used, `${what}: too little`).toBeGreaterThanOrEqual(Math.min(QUOTA, demand) * 0.9)
+      }
+    }
+    for (let change = 0; change < 6; change++) {
+      const demand = [QUOTA * 0.5, QUOTA * 1.2, QUOTA * 5, QUOTA * 20][random.below(4)]!
+      cluster.spread(demand)
+      cluster.run(1_000)
+      expectQuota(demand, `demand ${demand}`)
+    }
+    if (nodes === 1) return
+    cluster.kill()
+    cluster.run(5_000)
+    cluster.bury()
+    cluster.spread(QUOTA * 5)
+    cluster.run(1_000)
+    expectQuota(QUOTA * 5, 'one died')
+  })
+})

@@ -1,0 +1,289 @@
+import type { Buffer } from 'node:buffer'
+import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
+import type { Device } from './device.ts'
+import { GROUP, type Publish } from './history.ts'
+import type { Line } from './fake-socket.ts'
+import type { Machine } from './node.ts'
+
+/** What the broker answers to a client's packet; to a PUBLISH, by its QoS. */
+const ANSWERS: Partial<Record<Packet['cmd'], Packet['cmd']>> = {
+  pubrec: 'pubrel',
+  pubrel: 'pubcomp',
+  subscribe: 'suback',
+  unsubscribe: 'unsuback',
+}
+
+/** The time for which a connection was subscribed to {@link GROUP}, from its SUBSCRIBE until its UNSUBACK left the broker. */
+export interface Membership {
+  readonly qos: QoS
+  readonly fromMs: number
+  untilMs: number
+}
+
+/** One network connection of a client: its packets, by an independent codec, and what each may say. */
+export class Link {
+  readonly number: number
+  readonly machine: Machine
+  readonly device: Device
+  state: 'connecting' | 'open' | 'closed' = 'connecting'
+  /** When the CONNACK left the broker; null before. */
+  ownsSinceMs: number | null = null
+  /** The client does not listen any more, as one that is on another network by now. */
+  deaf = false
+  /** How the client ended it; null: it has not. */
+  ended: 'disconnect' | 'will' | 'cut' | null = null
+  readonly cleanStart: boolean
+  /** The inbox service knows of it: it has a session that outlives it, or a will. */
+  readonly kept: boolean
+  readonly connectedMs: number
+  endedMs = 0
+  /** The client sent a DISCONNECT that withdraws its will. */
+  withdrewWill = false
+  readonly memberships: Membership[] = []
+  /** The messages that the broker sent here for {@link GROUP}, with the QoS of the delivery. */
+  readonly groupDeliveries = new Map<Publish, QoS>()
+  /** The node's incarnation when the CONNACK left. */
+  #incarnation = ''
+  /** Packet id of the pending UNSUBSCRIBE from {@link GROUP}. */
+  #leavingGroupId = 0
+  #line: Line | null = null
+  readonly #parser
+  #parsed: Packet[] = []
+  /** PUBACKs and PUBRECs that the broker owes, in the order of the publishes. */
+  readonly #owed: { cmd: 'puback' | 'pubrec'; id: number }[] = []
+  /** When the client asked for an answer, by its kind and packet id. */
+  readonly #askedMs = new Map<string, number>()
+  /** Packet ids of the broker's that are in use on this connection. */
+  readonly #inFlight = new Set<number>()
+
+  constructor(
+    device: Device,
+    machine: Machine,
+    { number, cleanStart, kept }: Pick<Link, 'number' | 'cleanStart' | 'kept'>,
+  ) {
+    this.device = device
+    this.machine = machine
+    this.number = number
+    this.cleanStart = cleanStart
+    this.kept = kept
+    this.connectedMs = device.ledger.nowMs
+    this.#parser = mqtt.parser({ protocolVersion: device.version })
+    this.#parser.on('packet', (packet) => void this.#parsed.push(packet))
+    this.#parser.on('error', (error) => device.fail(`The broker sends what is no packet: ${error.message}`))
+  }
+
+  get name(): string {
+    return `${this.device.name}#${this.number}@${this.machine.name}`
+  }
+
+  /** When the client's last packet reached the node's machine; infinite if it never did. */
+  get lastArrivalMs(): number {
+    return this.#line?.lastArrivalMs ?? Number.POSITIVE_INFINITY
+  }
+
+  /** When the connection ended at the broker; infinite if it is still open there, or the node died first. */
+  get brokerClosedMs(): number {
+    return this.#line?.brokerClosedMs ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Whether the node has restarted or has been fenced since it accepted this connection. */
+  get incarnationEnded(): boolean {
+    return this.#incarnation !== incarnationOf(this.machine)
+  }
+
+  /** False: nobody listens there. */
+  open(connect: IConnectPacket): boolean {
+    this.#line = this.device.it.dial(this.machine, {
+      leaving: (bytes) => this.#leaving(bytes),
+      closed: () => this.#closed(),
+    })
+    if (this.#line === null) {
+      this.state = 'closed'
+      return false
+    }
+    this.send(connect)
+    return true
+  }
+
+  send(...packets: Packet[]): void {
+    if (this.state === 'closed') return
+    for (const packet of packets) this.#noteSent(packet)
+    const bytes = packets.map((packet) => mqtt.generate(packet, { protocolVersion: this.device.version }))
+    this.device.it.note(`${this.name} ${packets.map(wordsOf).join('; ')}`)
+    for (const each of bytes) this.#line!.send(each)
+  }
+
+  /** As a client that says goodbye, in so many words or without any. */
+  end(how: 'disconnect' | 'will' | 'cut' | 'silent'): void {
+    if (this.state === 'closed') return
+    // Version 4 has no word for a goodbye that leaves the will.
+    this.ended = how === 'silent' ? 'cut' : how === 'will' && this.device.version === 4 ? 'disconnect' : how
+    this.endedMs = this.device.ledger.nowMs
+    if (how === 'disconnect' || how === 'will') {
+      this.withdrewWill = this.state === 'open' && this.#line!.open && this.ended === 'disconnect'
+      if (this.state === 'open') this.send({ cmd: 'disconnect', reasonCode: how === 'will' ? 4 : 0 } as Packet)
+      this.#line!.end()
+      this.#closed()
+    } else this.#line!.cut(how === 'silent')
+  }
+
+  /** Reads nothing for a while. */
+  stop(): void {
+    this.#line?.stop()
+  }
+
+  go(): void {
+    this.#line?.go()
+  }
+
+  /** The client is done with a packet id of the broker's. */
+  done(id: number): void {
+    this.#inFlight.delete(id)
+  }
+
+  #noteSent(packet: Packet): void {
+    if (packet.cmd === 'subscribe' && packet.subscriptions[0]!.topic === GROUP) {
+      const { qos } = packet.subscriptions[0]!
+      this.memberships.push({ qos, fromMs: this.device.ledger.nowMs, untilMs: Number.POSITIVE_INFINITY })
+    }
+    if (packet.cmd === 'unsubscribe' && packet.unsubscriptions[0] === GROUP) this.#leavingGroupId = packet.messageId!
+    let answer = ANSWERS[packet.cmd]
+    if (packet.cmd === 'publish' && packet.qos > 0) {
+      answer = packet.qos === 1 ? 'puback' : 'pubrec'
+      this.#owed.push({ cmd: answer, id: packet.messageId! })
+    }
+    if (answer !== undefined) this.#askedMs.set(`${answer} ${packet.messageId}`, this.device.ledger.nowMs)
+  }
+
+  #leaving(bytes: Buffer): () => void {
+    this.#parser.parse(bytes)
+    const packets = this.#parsed
+    this.#parsed = []
+    for (const packet of packets) this.#left(packet)
+    return () => {
+      if (this.state === 'closed' || this.deaf || this.device.isPast(this)) return
+      for (const packet of packets) {
+        this.device.it.note(`${this.name} < ${wordsOf(packet)}`)
+        this.device.took(this, packet)
+      }
+    }
+  }
+
+  /** What a packet may say is decided when it leaves: what is on its way cannot be called back. */
+  #left(packet: Packet): void {
+    const { device } = this
+    if (looksPermanent(packet, device.version)) {
+      device.fail(`M11: ${this.name} gets a refusal that looks permanent: ${JSON.stringify(packet)}`)
+    }
+    switch (packet.cmd) {
+      case 'connack':
+        if ((packet.reasonCode ?? packet.returnCode ?? 0) > 0) return
+        this.ownsSinceMs = device.ledger.nowMs
+        this.#incarnation = incarnationOf(this.machine)
+        return device.owned(this)
+      case 'publish':
+        device.acts(this, packet)
+        return this.#publishLeft(packet)
+      case 'puback':
+      case 'pubrec':
+        this.#answers(packet)
+        return this.#answerLeft(packet.cmd, packet.messageId!)
+      case 'pubrel':
+      case 'pubcomp':
+      case 'suback':
+        return this.#answers(packet)
+      case 'unsuback':
+        if (packet.messageId === this.#leavingGroupId) {
+          for (const each of this.memberships) each.untilMs = Math.min(each.untilMs, device.ledger.nowMs)
+        }
+        return this.#answers(packet)
+      default:
+    }
+  }
+
+  /**
+   * What a node was asked before it stood still, it may answer in the moment that it goes on: it could as well have stopped
+   * just before the write, and no client can tell that from a slow network.
+   */
+  #answers(packet: Packet): void {
+    const { fromMs, untilMs } = this.machine.process.stood
+    const askedMs = this.#askedMs.get(`${packet.cmd} ${packet.messageId}`) ?? Number.POSITIVE_INFINITY
+    const wasUnderWay = askedMs < fromMs && untilMs === this.device.ledger.nowMs
+    if (!wasUnderWay) this.device.acts(this, packet)
+  }
+
+  #publishLeft({ qos, messageId, topic, payload, retain, dup }: IPublishPacket): void {
+    const { device } = this
+    const publish = device.ledger.read(device.tenant, topic, payload as Buffer)
+    publish.leftMs = Math.min(publish.leftMs, device.ledger.nowMs)
+    if (retain && !dup) device.session.retainedLeaves(publish)
+    if (this.memberships.some(({ untilMs }) => untilMs >= publish.sentMs)) this.groupDeliveries.set(publish, qos)
+    if (qos === 0) return
+    const { member, attempts } = publish
+    // Whether a member without a session had it is known to nobody who gets it again from its publisher.
+    const known = member !== null && member !== device && (member.persistent || attempts === 1)
+    if (known && device.filters.includes(GROUP)) {
+      device.fail(`M7: ${this.name} gets message ${publish.number} of a group though ${member.name} has it`)
+    }
+    if (this.#inFlight.has(messageId!)) device.fail(`M9: packet id ${messageId} is used twice on ${this.name}`)
+    this.#inFlight.add(messageId!)
+    if (this.#inFlight.size > device.receiveMaximum) {
+      device.fail(`M9: ${this.#inFlight.size} messages in flight on ${this.name}, of ${device.receiveMaximum}`)
+    }
+  }
+
+  #answerLeft(cmd: 'puback' | 'pubrec', id: number): void {
+    const head = this.#owed.shift()
+    if (head === undefined || head.cmd !== cmd || head.id !== id) {
+      const owed = head === undefined ? 'nothing' : `${head.cmd} ${head.id}`
+      this.device.fail(`M9: ${cmd} ${id} leaves on ${this.name} where ${owed} is owed`)
+    }
+  }
+
+  #closed(): void {
+    if (this.state === 'closed') return
+    this.state = 'closed'
+    this.device.it.note(`${this.name} closed`)
+    this.device.lost(this)
+  }
+}
+
+/**
+ * Every request of the workload is valid and within all quotas, so every failure is temporary. It may end the connection, or
+ * reach an MQTT 5 client as a code that invites a retry.
+ */
+function looksPermanent(packet: Packet, version: 4 | 5): boolean {
+  switch (packet.cmd) {
+    case 'connack':
+      return version === 5 ? ![0, 0x88, 0x89].includes(packet.reasonCode ?? 0) : packet.returnCode !== 0
+    case 'suback':
+    case 'unsuback':
+      return (packet.granted ?? []).some((code) => (code as number) >= 0x80)
+    case 'puback':
+    case 'pubrec':
+      return ![0, 0x10, 0x83, 0x97].includes(packet.reasonCode ?? 0)
+    case 'disconnect':
+      // Server busy, server shutting down, keep-alive timeout, session taken over.
+      return ![0x89, 0x8b, 0x8d, 0x8e].includes(packet.reasonCode ?? 0)
+    default:
+      return false
+  }
+}
+
+function incarnationOf({ hostId, lives }: Machine): string {
+  return `${hostId} ${lives}`
+}
+
+function wordsOf(packet: Packet): string {
+  const { cmd, messageId = '' } = packet
+  if (packet.cmd === 'publish') {
+    const { topic, qos, retain, dup, payload } = packet
+    const flags = `${retain ? ' retain' : ''}${dup ? ' dup' : ''}`
+    return `publish ${messageId} ${Number.parseInt(payload.toString(), 10)} ${topic} qos ${qos}${flags}`
+  }
+  if (packet.cmd === 'subscribe') return `subscribe ${messageId} ${packet.subscriptions.map(({ topic }) => topic)}`
+  if (packet.cmd === 'unsubscribe') return `unsubscribe ${messageId} ${packet.unsubscriptions}`
+  if (packet.cmd === 'connect') return `connect ${packet.protocolVersion}${packet.clean === true ? ' clean' : ''}`
+  if (packet.cmd === 'connack') return `connack ${packet.reasonCode ?? packet.returnCode} ${packet.sessionPresent}`
+  return `${cmd} ${messageId} ${'reasonCode' in packet ? packet.reasonCode : ''}`
+}

@@ -1,0 +1,128 @@
+import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
+import type { Line } from './fake-socket.ts'
+import type { Machine } from './node.ts'
+import type { BrokerWorld } from './world.ts'
+
+export const TENANT = 'acme'
+/** Of a CONNECT whose session outlives it. */
+export const KEPT = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
+
+/** In place of a reason code: the connection was closed without a response. */
+export const CLOSED = 0x100
+
+export interface Answer {
+  /** Its reason code; of a SUBACK, the first. If the connection ended instead: that of the DISCONNECT, or {@link CLOSED}. */
+  code: number
+  /** Of a CONNACK. */
+  present: boolean
+  tookMs: number
+}
+
+/**
+ * One connection that does what a test says, and acknowledges what comes. Its promises are settled while the
+ * world runs.
+ */
+export class Caller {
+  /** Payloads, as they came. */
+  readonly got: string[] = []
+  /** The Message Expiry Interval of the last message that had one. */
+  expirySeconds: number | null = null
+  readonly line: Line
+  closed = false
+  readonly #version: 4 | 5
+  readonly #it: BrokerWorld
+  /** Who waits for an answer, by packet id; 0 is the CONNECT. */
+  readonly #waiting = new Map<number, (answer: Omit<Answer, 'tookMs'>) => void>()
+  #lastId = 0
+
+  constructor(it: BrokerWorld, machine: Machine, version: 4 | 5 = 5) {
+    this.#version = version
+    const parser = mqtt.parser({ protocolVersion: version })
+    parser.on('packet', (packet) => this.#took(packet))
+    parser.on('error', (error) => it.world.fail(error))
+    this.#it = it
+    this.line = it.dial(machine, {
+      leaving: (bytes) => () => void parser.parse(bytes),
+      closed: () => this.#ended(CLOSED),
+    })!
+  }
+
+  connect(clientId: string, fields: Partial<IConnectPacket> = {}): Promise<Answer> {
+    return this.#ask({ cmd: 'connect', protocolVersion: this.#version, clientId, username: `${TENANT}/u`, ...fields })
+  }
+
+  subscribe(topic: string, qos: QoS = 1): Promise<Answer> {
+    return this.#ask({ cmd: 'subscribe', messageId: ++this.#lastId, subscriptions: [{ topic, qos }] })
+  }
+
+  /** Resolves with its PUBACK or PUBREC. */
+  publish(
+    topic: string,
+    payload: string,
+    options: Partial<Pick<IPublishPacket, 'retain' | 'properties' | 'dup' | 'messageId'>> & { qos?: 1 | 2 } = {},
+  ) {
+    const { qos = 1, retain = false, dup = false, properties = {}, messageId = ++this.#lastId } = options
+    return this.#ask({ cmd: 'publish', messageId, topic, payload, qos, retain, dup, properties })
+  }
+
+  send(packet: Packet): void {
+    this.line.send(mqtt.generate(packet, { protocolVersion: this.#version }))
+  }
+
+  #ask(packet: Packet): Promise<Answer> {
+    const { world } = this.#it
+    const sentMs = world.elapsedMs
+    this.send(packet)
+    return new Promise((resolve) => {
+      this.#waiting.set(packet.messageId ?? 0, (answer) => resolve({ ...answer, tookMs: world.elapsedMs - sentMs }))
+    })
+  }
+
+  #ended(code: number): void {
+    this.closed = true
+    for (const answer of this.#waiting.values()) answer({ code, present: false })
+    this.#waiting.clear()
+  }
+
+  #took(packet: Packet): void {
+    const { messageId = 0 } = packet
+    const answer = (code = 0, present = false) => {
+      this.#waiting.get(messageId)!({ code, present })
+      this.#waiting.delete(messageId)
+    }
+    switch (packet.cmd) {
+      case 'connack':
+        return answer(packet.reasonCode ?? packet.returnCode, packet.sessionPresent)
+      case 'disconnect':
+        return this.#ended(packet.reasonCode ?? 0)
+      case 'suback':
+        return answer(packet.granted[0] as number)
+      case 'puback':
+        return answer(packet.reasonCode)
+      case 'pubrec':
+        if ((packet.reasonCode ?? 0) < 0x80) this.send({ cmd: 'pubrel', messageId })
+        return answer(packet.reasonCode)
+      case 'pubrel':
+        return this.send({ cmd: 'pubcomp', messageId })
+      case 'publish':
+        this.got.push(String(packet.payload))
+        this.expirySeconds = packet.properties?.messageExpiryInterval ?? this.expirySeconds
+        if (packet.qos > 0) this.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId })
+        return
+      default:
+    }
+  }
+}
+
+/** A connection that the broker has accepted, with these filters at QoS 1. */
+export async function connected(
+  it: BrokerWorld,
+  machine: Machine,
+  { id, filters = [], ...fields }: Partial<IConnectPacket> & { id: string; filters?: readonly string[] },
+): Promise<Caller> {
+  const caller = new Caller(it, machine, fields.protocolVersion === 4 ? 4 : 5)
+  const codes = [(await it.world.resolve(caller.connect(id, fields))).code]
+  for (const filter of filters) codes.push((await it.world.resolve(caller.subscribe(filter))).code)
+  if (codes.some((code) => code >= 0x80)) throw new Error(`Client "${id}" is refused at ${machine.name}: ${codes}`)
+  return caller
+}

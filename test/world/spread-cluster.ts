@@ -1,0 +1,62 @@
+import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
+import { Names } from '../../src/admin/node-names.ts'
+import { Steering } from '../../src/admin/ranges/balancer-admin.ts'
+import { TENANT } from './scripted-client.ts'
+import type { Machine, Node } from './node.ts'
+import { BrokerWorld } from './world.ts'
+
+export const SERVICES = ['dist', 'inbox', 'retain'] as const
+/** A client id, filter or topic that begins with one of these lies in a range of its own. */
+export const THIRDS = ['a', 'k', 't'] as const
+const CUTS = ['h', 'p']
+const LOOK_MS = 250
+
+/** What an operator sets and sees of the balancers, at that node. */
+export function steeringOf({ ranges }: Node): Steering {
+  return new Steering({
+    ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
+    ...{ rules: () => ranges.rules(), landscape: () => ranges.keeper.landscape(null), names: new Names(() => []) },
+  })
+}
+
+/** Three nodes with three ranges a service, of which each node leads one; `spare` more machines are not started. */
+export async function spreadCluster(seed: number, spare = 0): Promise<BrokerWorld> {
+  const it = new BrokerWorld({ seed, nodes: 3 + spare })
+  const [first, ...others] = it.machines.slice(0, 3)
+  it.start(first!)
+  await it.untilReady()
+  await setRule(it, 'coolDownMs', '1000')
+  for (const service of SERVICES) {
+    const keys = CUTS.map((cut) => Buffer.from(`${TENANT}${service === 'retain' ? '\x01' : '\0'}${cut}`))
+    await setRule(it, `services.${service}.preSplit`, keys.map((key) => key.toString('hex')).join())
+  }
+  for (const machine of others) it.start(machine)
+  const leadsOneEach = ({ node }: Machine) => SERVICES.every((service) => node!.ranges.led(service).length === 1)
+  await until(it, () => it.up.every(leadsOneEach) && led(it).every((range) => votersOf(range).length === 3))
+  // New leaders wait for the leases of those before them.
+  await it.world.run(3_000)
+  it.hasUserData = true
+  return it
+}
+
+export async function setRule(it: BrokerWorld, name: string, value: string): Promise<void> {
+  await it.world.resolve(steeringOf(it.up[0]!.node!).set(name, value))
+}
+
+/** The ranges of users that have a leader. */
+export function led({ up }: BrokerWorld): RangeDescriptor[] {
+  return up.flatMap(({ node }) => SERVICES.flatMap((service) => node!.ranges.led(service)))
+}
+
+export function votersOf({ replicas }: RangeDescriptor): string[] {
+  return replicas.flatMap(({ store, role }) => (role === 'voter' ? [store] : [])).sort()
+}
+
+/** For a condition that is too dear to be asked at every event. */
+export async function until({ world }: BrokerWorld, condition: () => boolean, msMax = 60_000): Promise<void> {
+  const endMs = world.elapsedMs + msMax
+  while (!condition()) {
+    if (world.elapsedMs > endMs) throw new Error(`Not within ${msMax} simulated ms: ${condition}`)
+    await world.run(LOOK_MS)
+  }
+}
