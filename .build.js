@@ -9,7 +9,7 @@ import { build } from 'rolldown'
 import { Visitor } from 'rolldown/utils'
 
 const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
-const PROCESSES = { 'mqtt/listener/offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
+const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
 /** They look for their binaries beside themselves. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */

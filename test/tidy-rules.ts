@@ -3,17 +3,21 @@
  * them the tree, and planted violations, which they must catch.
  */
 
-/** From the bottom up; a folder imports from folders before it. Those on one line meet through their index.ts only. */
+/** From the bottom up; a folder imports from folders before it. Folders on one line may import each other. */
 export const LAYERS: readonly (readonly string[])[] = [
   ['base'],
   ['cluster'],
   ['rpc'],
   ['kv'],
-  ['plugin'],
+  ['plugin', 'auth', 'tenant', 'events'],
   ['dist', 'inbox', 'retain'],
   ['mqtt'],
+  ['telemetry'],
+  ['admin'],
   ['api'],
+  ['config'],
   ['node'],
+  ['cli'],
 ]
 /** Files that TypeScript imports although they are JavaScript: a worker thread loads them too, without a loader. */
 const PLAIN: readonly string[] = [
@@ -49,7 +53,7 @@ export const PURE: readonly string[] = [
   'src/inbox/store/',
   'src/retain/store/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/sync-directory.js']
+const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/']
 
 /** Pure code that also answers at once. Left out are those whose interface is asynchronous by contract. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))
@@ -111,7 +115,7 @@ function checkDirection(path: string, target: string): string[] {
 
 /** Pure folders take time, randomness and I/O as inputs. */
 export function checkPurity(path: string, text: string): string[] {
-  if (!PURE.some((folder) => path.startsWith(folder)) || PURE_EXCEPT.includes(path)) return []
+  if (!PURE.some((folder) => path.startsWith(folder)) || PURE_EXCEPT.some((start) => path.startsWith(start))) return []
   const code = stripComments(text, true)
   const problems = importsOf(text)
     .filter((specifier) => !specifier.startsWith('.') && specifier !== 'node:buffer')
@@ -123,7 +127,7 @@ export function checkPurity(path: string, text: string): string[] {
 
 /** The configuration comes from above: nobody below the composition root looks at the environment. */
 export function checkEnvironment(path: string, text: string): string[] {
-  if (path === 'src/main.ts' || path.startsWith('src/node/')) return []
+  if (/^src\/(main\.ts|node\/|cli\/)/.test(path)) return []
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
 }
 

@@ -37,7 +37,7 @@ describe('the tree', () => {
     expect(own.flatMap((path) => checkText(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
-  test('every metric that src names has a row in src/node/metrics/README.md', () => {
+  test('every metric that src names has a row in src/telemetry/README.md', () => {
     const rows = TABLE.map(({ name }) => name)
     const code = sources.filter((path) => path.endsWith('.ts')).map((path) => readFileSync(path, 'utf8'))
     const named = [...code.join('').matchAll(/'(flockmq_\w+)'/g)].map(([, name]) => name!)
@@ -89,7 +89,7 @@ describe('planted violations of the layer table are caught', () => {
     expect(checkImports('src/dist/client.ts', "import { a } from '../inbox/index.ts'")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from './store/schema.ts'")).toEqual([])
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])
-    expect(checkImports('src/main.ts', "import { a } from './node/cli/index.ts'")).toEqual([])
+    expect(checkImports('src/main.ts', "import { a } from './cli/index.ts'")).toEqual([])
     expect(checkImports('src/base/x.ts', "// as import { a } from '../kv/x.ts' would\n")).toEqual([])
   })
 })
@@ -145,7 +145,7 @@ describe('planted violations of purity are caught', () => {
 test('only the composition root reads the environment', () => {
   expect(checkEnvironment('src/mqtt/x.ts', 'const a = process.env.HOME')).toHaveLength(1)
   expect(checkEnvironment('src/api/index.ts', 'const a = process\n.env')).toHaveLength(1)
-  expect(checkEnvironment('src/node/cli/x.ts', 'const a = process.env.HOME')).toEqual([])
+  expect(checkEnvironment('src/cli/x.ts', 'const a = process.env.HOME')).toEqual([])
 })
 
 test('work markers and focused tests are caught', () => {

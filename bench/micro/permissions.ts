@@ -3,12 +3,13 @@
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/permissions.js
  */
+
+import { AclIndex } from '../../src/auth/acl.ts'
+import { parseAclFile } from '../../src/auth/users-file.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
-import { AclIndex } from '../../src/auth/acl.ts'
-import { parseAclFile } from '../../src/auth/users-file.ts'
-import { EventBus } from '../../src/plugin/index.ts'
+import { EventBus } from '../../src/events/index.ts'
 
 const ROUNDS = 20
 const CALLS = 20_000

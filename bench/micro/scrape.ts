@@ -4,11 +4,12 @@
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrape.js [tenants]
  */
-import { MetricReader } from '../../src/telemetry/metric-reader.ts'
-import { Exposition } from '../../src/telemetry/prometheus.ts'
+
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
+import { MetricReader } from '../../src/telemetry/metric-reader.ts'
+import { Exposition } from '../../src/telemetry/prometheus.ts'
 
 const TENANTS = Number(process.argv[2] ?? 1_000)
 

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
-import { ID_LETTERS, membersNamed } from '../cluster/resolve-member.ts'
 import type { Member } from '../cluster/member-list.ts'
+import { ID_LETTERS, membersNamed } from '../cluster/resolve-member.ts'
 
 /** Nodes by the names that operators give them. */
 export class Names {

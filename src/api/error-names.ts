@@ -1,6 +1,6 @@
-import type { ApiRoute } from './index.ts'
-import { BrokerError } from '../base/errors.ts'
 import type { Names } from '../admin/node-names.ts'
+import { BrokerError } from '../base/errors.ts'
+import type { ApiRoute } from './index.ts'
 
 /** The same routes: where they fail, operators read the names of nodes in place of their ids. */
 export function namingRoutes(routes: readonly ApiRoute[], names: Pick<Names, 'inText'>): ApiRoute[] {

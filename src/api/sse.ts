@@ -1,8 +1,8 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { whoHasMost } from '../base/fair-eviction.ts'
+import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /** Where the events of one reader go. */
 export interface EventSink {

@@ -1,6 +1,6 @@
 import type { Ajv2020, ErrorObject, ValidateFunction } from 'ajv/dist/2020.js'
-import { BrokerError } from '../base/errors.ts'
 import { isTenantName } from '../auth/identity.ts'
+import { BrokerError } from '../base/errors.ts'
 import type { ApiRequest, ApiRoute, Schema } from './routes.ts'
 
 const SHARED = { verbose: true, strictTypes: false, strictRequired: false, validateFormats: false } as const

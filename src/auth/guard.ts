@@ -1,7 +1,6 @@
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { isTenantName } from './identity.ts'
 import type {
   AuthPlugin,
   AuthRequest,
@@ -15,6 +14,7 @@ import type {
   SubscribeDecision,
 } from '../plugin/contract.ts'
 import { type Asker, type GuardOptions, isPromise, PluginGuard } from '../plugin/guard.ts'
+import { isTenantName } from './identity.ts'
 
 type Refused = Extract<AuthResult, { result: 'refused' }>
 

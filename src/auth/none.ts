@@ -1,5 +1,5 @@
-import { isIP } from 'node:net'
 import { BrokerError } from '../base/errors.ts'
+import { isLoopback } from '../base/io/loopback.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../plugin/contract.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './identity.ts'
 
@@ -57,14 +57,4 @@ export function checkAnonymousBeyondLoopback(listeners: readonly ListenerAddress
     `Cannot open listener ${names} with auth "none": anybody could do everything. ` +
       'Use auth "file", listen on 127.0.0.1, or set plugins.authNone.beyondLoopback: true',
   )
-}
-
-/** True for an address that only this machine reaches: 127.0.0.0/8 (RFC 1122), ::1 (RFC 4291), localhost. */
-export function isLoopback(host: string): boolean {
-  const address = host.toLowerCase().replace(/^\[(.*)\]$/, '$1')
-  if (address === 'localhost') return true
-  if (isIP(address) === 4) return address.startsWith('127.')
-  if (isIP(address) !== 6) return false
-  const mapped = /^::ffff:(127\.\d+\.\d+\.\d+)$/.exec(address)
-  return mapped !== null || new URL(`http://[${address}]`).hostname === '[::1]'
 }

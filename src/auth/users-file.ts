@@ -1,7 +1,7 @@
 import { type Document, isMap, type Tags } from 'yaml'
 import { BrokerError } from '../base/errors.ts'
-import { findChoice, readBoolean } from '../base/option-value.ts'
 import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
+import { findChoice, readBoolean } from '../base/option-value.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
 import { isTenantName, splitUserName } from './identity.ts'

@@ -6,8 +6,8 @@ import { LOG_FILE, prepareDataFolder } from '../node/data-dir/data-dir.ts'
 import { folderError } from '../node/data-dir/errors.ts'
 import { findHolder } from '../node/data-dir/lock.ts'
 import { CommandError, EXIT } from './exit.ts'
-import type { Failure } from './report-error.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
+import type { Failure } from './report-error.ts'
 
 /** What the detached process tells the one that started it. */
 export type DaemonMessage = { type: 'ready'; pid: number } | ({ type: 'failed' } & Failure)

@@ -1,8 +1,8 @@
 /** `pub` and `sub` for whoever has a token of the API, and is no MQTT client. */
 import type { Readable } from 'node:stream'
-import { DEFAULT_TENANT } from '../base/ids.ts'
-import type { Published } from '../admin/messages/publisher.ts'
 import type { GivenMessage, ShownMessage } from '../admin/messages/dto.ts'
+import type { Published } from '../admin/messages/publisher.ts'
+import { DEFAULT_TENANT } from '../base/ids.ts'
 import { askTarget, openAnswer } from './api-client.ts'
 import type { ClientFlags } from './client/connect.ts'
 import { CommandError, EXIT } from './exit.ts'

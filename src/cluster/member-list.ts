@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { HostId } from '../base/ids.ts'
-import type { HostRecord, HostState, HostView, UnderlayHost } from './underlay/index.ts'
 import { identityOf, rpcAddressOf } from './member-metadata.ts'
+import type { HostRecord, HostState, HostView, UnderlayHost } from './underlay/index.ts'
 
 /** A node of the cluster, as this one sees it. */
 export interface Member {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
+import { withoutValue } from '../base/io/yaml-document.ts'
 import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
 import type { OptionScalar } from '../base/option-value.ts'
-import { withoutValue } from '../base/io/yaml-document.ts'
 import type { ConfigFile } from './config-file.ts'
 import { DOTTED, describeUnknown, ENVIRONMENT, findOption, isScalar, join, keysOf, type Path } from './keys.ts'
 import type { Environment } from './references.ts'

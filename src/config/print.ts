@@ -1,9 +1,10 @@
 import { stringify } from 'yaml'
 import type { OptionSpec, OptionTable } from '../base/option.ts'
+import { MASK } from '../base/redaction.ts'
 import type { LoadedConfig } from './index.ts'
 import { join, type Path } from './keys.ts'
 import { SCHEMA } from './schema.ts'
-import { isSecret, MASK, maskUrl } from './secrets.ts'
+import { isSecret, maskUrl } from './secrets.ts'
 
 /** The whole configuration for people (YAML, each value with its source) or machines (JSON). Secrets are masked. */
 export function printConfig(loaded: LoadedConfig, format: 'yaml' | 'json'): string {

@@ -1,7 +1,7 @@
-import type { OptionTable } from '../base/option.ts'
-import { JWT_OPTIONS } from '../auth/jwt/options.ts'
-import { SINK_OPTIONS } from '../events/sinks/options.ts'
 import { AUTH_HTTP_OPTIONS } from '../auth/http/options.ts'
+import { JWT_OPTIONS } from '../auth/jwt/options.ts'
+import type { OptionTable } from '../base/option.ts'
+import { SINK_OPTIONS } from '../events/sinks/options.ts'
 
 const module = <Absent extends string, Sentence extends string>(absent: Absent, sentence: Sentence) =>
   ({ type: 'string', path: true, default: null, absent, sentence }) as const

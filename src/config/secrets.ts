@@ -1,9 +1,5 @@
 import type { OptionSpec, OptionTable, StringOption } from '../base/option.ts'
-
-export const MASK = '********'
-
-/** Query parameters that are known not to be credentials. */
-export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
+import { MASK, PUBLIC_PARAMETERS } from '../base/redaction.ts'
 
 /** Whether its values are never printed. */
 export function isSecret(spec: OptionSpec): boolean {

@@ -1,10 +1,10 @@
 import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
-import { Certainty, type RouteLeases } from './match-barrier.ts'
 import { DistClient, type RouteChanged, type RouteRanges } from './client.ts'
 import type { Dist, GroupQueues, RouteChange } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
+import { Certainty, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
 import { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 

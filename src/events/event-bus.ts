@@ -5,8 +5,8 @@ import type { Logger } from '../base/logging.ts'
 import type { QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
-import { DropCounters } from './drop-counters.ts'
 import { type DropReason, EVENTS, type EventDetail, type EventType, isEventType } from './catalogue.ts'
+import { DropCounters } from './drop-counters.ts'
 
 export interface EventBusOptions {
   clock: Clock

@@ -1,8 +1,8 @@
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
 import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
-import type { DropCounters } from './drop-counters.ts'
 import { EVENTS, type EventLevel, type EventType } from './catalogue.ts'
+import type { DropCounters } from './drop-counters.ts'
 
 export interface EventLogOptions {
   logger: Logger

@@ -6,8 +6,6 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { Peers } from '../rpc/index.ts'
-import { Attaching } from './session-ownership.ts'
-import { Confirms } from './subscription-confirmer.ts'
 import type {
   Attached,
   AttachRequest,
@@ -35,20 +33,21 @@ import type {
 } from './contract.ts'
 import { conflict } from './errors.ts'
 import { TRANSIENT_MEMBERS } from './features.ts'
-import { QueueFeed } from './feed/session-feed.ts'
-import { FeedHost, type InboxRanges, type RunningFeed } from './feed/scheduler.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
+import { MemberGate } from './feed/packet-id-barrier.ts'
+import type { News } from './feed/remote/codec.ts'
+import { Passing } from './feed/remote/qos0-forwarder.ts'
+import { FeedWatches } from './feed/remote/watch-client.ts'
+import { FeedSource } from './feed/remote/watch-server.ts'
+import { FeedHost, type InboxRanges, type RunningFeed } from './feed/scheduler.ts'
+import { QueueFeed } from './feed/session-feed.ts'
+import { LostMembers } from './group-member-gc.ts'
 import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
-import { LostMembers } from './group-member-gc.ts'
-import { MemberGate } from './feed/packet-id-barrier.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
 import { Qos0Router } from './qos0-router.ts'
-import type { News } from './feed/remote/codec.ts'
-import { Passing } from './feed/remote/qos0-forwarder.ts'
-import { FeedSource } from './feed/remote/watch-server.ts'
-import { FeedWatches } from './feed/remote/watch-client.ts'
+import { Attaching } from './session-ownership.ts'
 import type { Answer, Command, Fenced, Response } from './store/command.ts'
 import {
   GROUP_MARK,
@@ -60,6 +59,7 @@ import {
   parseStart,
   transientMember,
 } from './store/schema.ts'
+import { Confirms } from './subscription-confirmer.ts'
 
 export interface InboxClientOptions {
   ranges: InboxRanges

@@ -1,6 +1,6 @@
 import type { Owner } from './contract.ts'
-import type { QueueFeed } from './feed/session-feed.ts'
 import type { Lazy } from './feed/scheduler.ts'
+import type { QueueFeed } from './feed/session-feed.ts'
 
 interface Options {
   feedOf(owner: Owner): QueueFeed | undefined

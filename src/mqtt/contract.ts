@@ -1,4 +1,4 @@
-import type { FlappingOptions } from '../plugin/index.ts'
+import type { FlappingOptions } from '../auth/index.ts'
 import type { FrontEnd } from './connection/context.ts'
 import type { ListenerOptions } from './listener/index.ts'
 

@@ -1,14 +1,17 @@
 import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { systemClock } from '../base/clock.ts'
-import { silentLogger } from '../base/logging.ts'
-import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
-import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
 import { chooseAuth } from '../auth/factory.ts'
-import type { AuthPlugin } from '../plugin/contract.ts'
-import { EventBus } from '../events/event-bus.ts'
+import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
+import { systemClock } from '../base/clock.ts'
 import { proxyFor } from '../base/io/http-proxy.ts'
+import { decodeText, describeFileError } from '../base/io/text-file.ts'
+import { silentLogger } from '../base/logging.ts'
+import type { Config } from '../config/index.ts'
+import { EventBus } from '../events/event-bus.ts'
+import { makeSinks } from '../events/sinks/index.ts'
+import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
+import type { AuthPlugin } from '../plugin/contract.ts'
 import {
   AUTH_SHAPE,
   BALANCER_SHAPE,
@@ -20,9 +23,6 @@ import {
   THROTTLE_SHAPE,
   USER_PROPERTIES_SHAPE,
 } from '../plugin/loader.ts'
-import { makeSinks } from '../events/sinks/index.ts'
-import { decodeText, describeFileError } from '../base/io/text-file.ts'
-import type { Config } from '../config/index.ts'
 import { prepareDataFolder } from './data-dir/data-dir.ts'
 import { folderError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'

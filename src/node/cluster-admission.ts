@@ -1,6 +1,6 @@
 import type { Clock } from '../base/clock.ts'
-import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import { livingHosts } from '../cluster/member-metadata.ts'
+import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
 /** How long a node waits to hear from any other member. The first node to start after a power cut hears from none. */

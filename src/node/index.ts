@@ -1,11 +1,11 @@
 import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
-import { startPlugins } from './plugins.ts'
 import type { Config } from '../config/index.ts'
+import { eventLevel } from '../telemetry/logging.ts'
 import type { RunningNode, ServingContext } from './contract.ts'
 import { openServedEngine } from './engine.ts'
 import { httpEnvironment } from './http-environment.ts'
-import { eventLevel } from '../telemetry/logging.ts'
+import { startPlugins } from './plugins.ts'
 
 /**
  * Builds and starts the modules of one node: plugins, the engine, then all that stands on them. Stopping goes the other way

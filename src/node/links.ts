@@ -1,12 +1,12 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import { rpcAddressOf } from '../cluster/member-metadata.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
+import type { Config } from '../config/index.ts'
 import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
-import type { Config } from '../config/index.ts'
 import { sparingLog } from '../telemetry/rate-limited-logger.ts'
-import { rpcAddressOf } from '../cluster/member-metadata.ts'
 
 type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
   /** Interval between checks for changed certificate files. Default 10 s. */

@@ -1,10 +1,10 @@
 import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
-import type { MqttOptions } from '../mqtt/index.ts'
 import type { Config } from '../config/index.ts'
-import { heapBytesMax } from './memory-limits.ts'
+import type { MqttOptions } from '../mqtt/index.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
+import { heapBytesMax } from './memory-limits.ts'
 
 /** As it is built: this module is in a file of this folder there too. */
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))

@@ -1,8 +1,15 @@
+import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
+import { AuthGate } from '../auth/guard.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
-import { AuthGate } from '../auth/guard.ts'
+import type { EventLevel } from '../events/catalogue.ts'
+import { EventBus } from '../events/event-bus.ts'
+import { EventLog } from '../events/event-log.ts'
+import { ReservedTopics } from '../events/reserved-topics.ts'
+import { makeSinks } from '../events/sinks/index.ts'
+import type { SinkOptions } from '../events/sinks/options.ts'
+import { TopicSink } from '../events/sinks/topic.ts'
 import type {
   AuthPlugin,
   BalancerPlugin,
@@ -14,9 +21,7 @@ import type {
   UserPropertiesPlugin,
 } from '../plugin/contract.ts'
 import { stay, unlimited } from '../plugin/defaults.ts'
-import { EventBus } from '../events/event-bus.ts'
-import { EventLog } from '../events/event-log.ts'
-import type { EventLevel } from '../events/catalogue.ts'
+import { PluginGuard } from '../plugin/guard.ts'
 import {
   AUTH_SHAPE,
   BALANCER_SHAPE,
@@ -28,15 +33,10 @@ import {
   THROTTLE_SHAPE,
   USER_PROPERTIES_SHAPE,
 } from '../plugin/loader.ts'
-import { PluginGuard } from '../plugin/guard.ts'
-import { Quotas } from '../tenant/quota/quotas.ts'
-import { ReservedTopics } from '../events/reserved-topics.ts'
-import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
-import { makeSinks } from '../events/sinks/index.ts'
-import type { SinkOptions } from '../events/sinks/options.ts'
-import { TopicSink } from '../events/sinks/topic.ts'
 import { SubBrokerGate } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
+import { Quotas } from '../tenant/quota/quotas.ts'
+import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
 
 export interface PluginHostOptions extends AuthChoice {
   /** Modules of event plugins. */

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { RouteChanged } from '../dist/index.ts'
-import { type EventBus, failureWord } from '../plugin/index.ts'
+import { type EventBus, failureWord } from '../events/index.ts'
 
 /** Tells of routes that this node asked to be added or removed. */
 export function tellRoutes(events: EventBus): RouteChanged {

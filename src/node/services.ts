@@ -1,3 +1,5 @@
+import { joinQuotas } from '../admin/tenants/quota-sync.ts'
+import type { AuthGate } from '../auth/index.ts'
 import type { Clock, Random } from '../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
@@ -5,15 +7,16 @@ import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { createDist, type DistService } from '../dist/index.ts'
+import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
-  type Inbox,
   type Incarnations,
   type LeasePorts,
   type StoredTenants,
   type TenantStored,
 } from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
+import type { Readiness } from '../kv/controller/readiness.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import type { MatchLeases } from '../kv/store/match-leases.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
@@ -28,14 +31,13 @@ import {
   SessionRoutes,
   TenantTraffic,
 } from '../mqtt/index.ts'
-import type { AuthGate, EventBus, Quotas, ReservedTopics, SettingsSource } from '../plugin/index.ts'
 import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
+import type { Stored } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
-import { NodeRoutes } from './route-gc.ts'
-import type { Readiness } from '../kv/controller/readiness.ts'
-import { joinQuotas } from '../admin/tenants/quota-sync.ts'
+import type { Quotas, SettingsSource } from '../tenant/index.ts'
 import { tellRoutes } from './route-events.ts'
+import { NodeRoutes } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
 /** Approximate bytes of the cache from topics to routes. */
@@ -81,11 +83,6 @@ export interface Services extends MetricSource {
   parts: Pick<MqttParts, 'router' | 'table' | 'dist' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'>
   health(): Health
   stop(): Promise<void>
-}
-
-export interface Stored {
-  inbox: ReturnType<Inbox['stats']>
-  retain: ReturnType<Retain['stats']>
 }
 
 /** The nodes whose clients are one with those of this node. */

@@ -1,12 +1,13 @@
+import type { AuthGate } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { Message } from '../base/message.ts'
 import { UnderWay } from '../base/task-tracker.ts'
+import { type EventBus, failureWord } from '../events/index.ts'
 import { type Dedup, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
 import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
-import { type AuthGate, type EventBus, failureWord } from '../plugin/index.ts'
 import type { NodeRoutes } from './route-gc.ts'
 
 /** A will that is published so long after it was due counts as of then. */

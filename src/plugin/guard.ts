@@ -1,9 +1,10 @@
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
+import { UselessAnswer } from '../base/io/invalid-response.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { CircuitBreaker } from './circuit-breaker.ts'
 import type { EventBus } from '../events/event-bus.ts'
+import { CircuitBreaker } from './circuit-breaker.ts'
 
 export interface GuardOptions {
   clock: Clock
@@ -19,12 +20,6 @@ export interface GuardOptions {
 }
 
 export type Failure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open'
-
-/**
- * Thrown where a plugin's service did answer, but nothing that can be used. It is not down, so that it is asked on: what it
- * answers may come from what one client sent, who must not keep the others out.
- */
-export class UselessAnswer extends Error {}
 
 /**
  * Thrown if a plugin's service is up but cannot serve this one request now, as with HTTP 429 or 500. Like {@link UselessAnswer},

@@ -1,8 +1,8 @@
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { BrokerAccess, Delivery, DeliveryResult, ReceiverRoute, SubBrokerPlugin } from './contract.ts'
 import { failureWord } from '../events/catalogue.ts'
+import type { BrokerAccess, Delivery, DeliveryResult, ReceiverRoute, SubBrokerPlugin } from './contract.ts'
 import { type GuardOptions, PluginGuard } from './guard.ts'
 
 /** Messages in one call. */

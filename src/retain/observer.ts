@@ -1,8 +1,8 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
-import { type Counted, readCounted, type Usage } from './store/usage-index.ts'
 import { booksStart, tenantOfStart } from './store/schema.ts'
+import { type Counted, readCounted, type Usage } from './store/usage-index.ts'
 
 interface Held {
   total: Usage

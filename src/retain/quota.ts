@@ -2,8 +2,8 @@ import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RetainRanges } from './client.ts'
 import type { RetainLimits } from './contract.ts'
-import type { Usage } from './store/usage-index.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'
+import type { Usage } from './store/usage-index.ts'
 
 /** After this many messages of a tenant the other ranges are asked again. */
 const ASK_EVERY = 256

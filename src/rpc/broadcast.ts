@@ -1,8 +1,8 @@
 import { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
+import type { Member } from '../cluster/member-list.ts'
 import { shownState } from '../cluster/underlay/index.ts'
 import type { Control, Question } from './admin-rpc.ts'
-import type { Member } from '../cluster/member-list.ts'
 
 /** A node that was asked and did not answer. */
 export interface SilentNode {

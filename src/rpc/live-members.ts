@@ -1,7 +1,7 @@
 import type { HostId } from '../base/ids.ts'
+import { identityOf, livingHosts } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import type { PeerClocks } from './index.ts'
-import { identityOf, livingHosts } from '../cluster/member-metadata.ts'
 
 /**
  * Tells the nodes that live and have `role`, this one too where it has it, now and at each change: in the same order

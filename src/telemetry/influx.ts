@@ -1,13 +1,13 @@
 import { unescape as percentDecode } from 'node:querystring'
-import type { MetricReader } from '../api/index.ts'
 import { type Clock, wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
+import { describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../base/io/http-client.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../base/io/http-client.ts'
-import { MASK, PUBLIC_PARAMETERS } from '../config/secrets.ts'
+import { MASK, PUBLIC_PARAMETERS } from '../base/redaction.ts'
 import { LineWriter } from './line-protocol.ts'
+import type { MetricReader } from './metric-reader.ts'
 
 export interface InfluxOptions {
   /** Of the write request, with its query. */

@@ -1,6 +1,13 @@
+import type { EventBus } from '../events/index.ts'
+import type { Inbox } from '../inbox/index.ts'
 import type { TenantTraffic } from '../mqtt/index.ts'
-import type { EventBus } from '../plugin/index.ts'
-import type { Services } from '../node/services.ts'
+import type { Retain } from '../retain/index.ts'
+
+/** Totals of the ranges that this node leads. */
+export interface Stored {
+  inbox: ReturnType<Inbox['stats']>
+  retain: ReturnType<Retain['stats']>
+}
 
 /** What one node tells of itself for sums over the cluster: what it has now, and what it has counted since its start. */
 export interface Figures {
@@ -26,7 +33,7 @@ export interface Figures {
 
 export interface FigureParts {
   traffic: TenantTraffic
-  stored: Services['stored']
+  stored(): Stored
   events: EventBus
 }
 

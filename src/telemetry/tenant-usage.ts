@@ -1,6 +1,6 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { OTHER_TENANTS } from '../events/index.ts'
 import type { StoredTenants, TenantStored } from '../inbox/index.ts'
-import { OTHER_TENANTS } from '../plugin/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
 /** As many as have their traffic counted by name. */

@@ -1,10 +1,10 @@
 import { createServer } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import type { Api, ApiOptions } from '../../src/api/index.ts'
-import { MetricReader } from '../../src/telemetry/metric-reader.ts'
-import { Exposition } from '../../src/telemetry/prometheus.ts'
 import type { Health } from '../../src/base/health.ts'
 import { Histogram, type MetricSource } from '../../src/base/metrics.ts'
+import { MetricReader } from '../../src/telemetry/metric-reader.ts'
+import { Exposition } from '../../src/telemetry/prometheus.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { openTestApi } from './helpers.ts'
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
+import { Names } from '../../src/admin/node-names.ts'
+import { namingRoutes } from '../../src/api/error-names.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../src/api/index.ts'
 import { BrokerError } from '../../src/base/errors.ts'
+import type { Member } from '../../src/cluster/member-list.ts'
 import type { Control } from '../../src/rpc/admin-rpc.ts'
 import { Everywhere } from '../../src/rpc/broadcast.ts'
-import type { Member } from '../../src/cluster/member-list.ts'
-import { namingRoutes } from '../../src/api/error-names.ts'
-import { Names } from '../../src/admin/node-names.ts'
 
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]
 const fail = () => Promise.reject(new BrokerError('TIMEOUT', 'No answer from node "3bfc5946-97a3" in time'))

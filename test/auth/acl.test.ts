@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'
 import { AclIndex, type AclSubject, type ClientAcl } from '../../src/auth/acl.ts'
 import { TopicTemplate } from '../../src/auth/acl-template.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
+import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'
 
 const ALICE: AclSubject = { tenant: 'acme', user: 'alice', clientId: 'c1' }
 

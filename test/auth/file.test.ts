@@ -1,12 +1,12 @@
 import { appendFileSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { FileAuth, type FileAuthOptions } from '../../src/auth/file.ts'
+import { setPassword } from '../../src/auth/index.ts'
+import { hashPassword } from '../../src/auth/password.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
-import { FileAuth, type FileAuthOptions } from '../../src/auth/file.ts'
-import { hashPassword } from '../../src/auth/password.ts'
 import type { AuthResult, Identity } from '../../src/plugin/index.ts'
-import { setPassword } from '../../src/plugin/index.ts'
 import { authRequest, figuresOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
 const hash = (password: string, log2Cost = 4) => hashPassword(password, { log2Cost, blockSize: 8, parallel: 1 })

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'
 import { filterCovers, filtersOverlap } from '../../src/auth/filter-subset.ts'
+import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'
 
 /**
  * Filters of up to 3 levels over {a, b, ''} are told apart by the topics of up to 4 levels over these: one letter that

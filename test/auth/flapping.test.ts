@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { FlapGuard } from '../../src/plugin/index.ts'
+import { FlapGuard } from '../../src/auth/index.ts'
 
 const OPTIONS = { enabled: true, disconnectsMax: 3, windowSeconds: 10, banSeconds: 60, clientsMax: 100 }
 

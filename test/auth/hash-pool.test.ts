@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { BrokerError } from '../../src/base/errors.ts'
 import { CredentialMemory } from '../../src/auth/credential-cache.ts'
 import { HashPool } from '../../src/auth/hash-pool.ts'
+import { BrokerError } from '../../src/base/errors.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 
 /** A pool whose work ends when the test says so, in the order in which it began. */

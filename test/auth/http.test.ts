@@ -1,11 +1,12 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Clock } from '../../src/base/clock.ts'
-import { systemClock } from '../../src/base/clock.ts'
-import { AuthGate, EventBus } from '../../src/plugin/index.ts'
 import { HttpAuth } from '../../src/auth/http/auth.ts'
 import { AUTH_HTTP_OPTIONS, type AuthHttpOptions } from '../../src/auth/http/options.ts'
+import { AuthGate } from '../../src/auth/index.ts'
+import type { Clock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { EventBus } from '../../src/events/index.ts'
 import { authRequest, figuresOf, ManualClock, recordingLogger } from '../plugin/helpers.ts'
 
 interface Call {

@@ -1,12 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import {
-  type CertificateMapping,
-  isTenantName,
-  NO_CERTIFICATE_MAPPING,
-  readClaim,
-} from '../../src/auth/identity.ts'
+import { type CertificateMapping, isTenantName, NO_CERTIFICATE_MAPPING, readClaim } from '../../src/auth/identity.ts'
+import { checkAnonymousBeyondLoopback } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
-import { checkAnonymousBeyondLoopback, isLoopback } from '../../src/plugin/index.ts'
+import { isLoopback } from '../../src/base/io/loopback.ts'
 import { authRequest } from '../plugin/helpers.ts'
 
 const CERTIFICATE = { commonName: 'dev-1', subject: { CN: 'dev-1', O: 'acme', OU: 'a/b' }, fingerprint: 'f' }

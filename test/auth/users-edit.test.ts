@@ -2,9 +2,9 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync,
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { deleteUser, listUsers, setPassword } from '../../src/auth/index.ts'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { parseUsersFile, userKey } from '../../src/auth/users-file.ts'
-import { deleteUser, listUsers, setPassword } from '../../src/plugin/index.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 
 async function accepts(file: string, tenant: string, user: string, password: string): Promise<boolean> {

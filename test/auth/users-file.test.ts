@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { BrokerError } from '../../src/base/errors.ts'
 import { FileRuleSet } from '../../src/auth/file-rules.ts'
 import { verifyPassword } from '../../src/auth/password.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from '../../src/auth/users-file.ts'
+import { BrokerError } from '../../src/base/errors.ts'
 
 const HASH =
   '$6$M53drCWTFwyh8pJT$YN0u0hmwB14GRGyvoPzP1CVdBkXNyqCfpo7payExZQOFwpMyhUG0oO467Th4FtyITddka2UTip2pIBlkDFB9pA=='

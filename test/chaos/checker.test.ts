@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { type Delivery, type History, newHistory, type Publish } from '../durability/checker.ts'
-import type { Overheard } from './clients.ts'
 import { type CheckName, Judge } from './checker.ts'
+import type { Overheard } from './clients.ts'
 import { Logbook } from './fault-log.ts'
 import { type Deed, planRound } from './plan.ts'
 

@@ -1,8 +1,8 @@
 import { check, type History, type Publish, type Violation } from '../durability/checker.ts'
 import type { Overheard, Withdrawal } from './clients.ts'
 import { Logbook } from './fault-log.ts'
-import { describeOvertaken, mayOvertake } from './reordering.ts'
 import { nodeName } from './plan.ts'
+import { describeOvertaken, mayOvertake } from './reordering.ts'
 
 /** The broker waits longer than this for a quorum, and the client longer for the broker, before either gives up. */
 const WITHDRAWAL_MS_MAX = 1_500

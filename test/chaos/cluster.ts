@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
 import { rssMib } from '../../bench/proc.ts'
+import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'
 import { type Dial, dialTcp } from '../durability/peer.ts'
-import { runCli } from '../cli/run-cli.ts'
 import { Logbook } from './fault-log.ts'
 import { describeFault, type Fault, type Powers, type Round, type Way } from './plan.ts'
 

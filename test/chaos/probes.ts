@@ -2,8 +2,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 import { untilReal } from '../durability/process-node.ts'
 import { Talker } from '../durability/test-client.ts'
-import type { Cluster } from './cluster.ts'
 import type { Judge } from './checker.ts'
+import type { Cluster } from './cluster.ts'
 
 const NO_MATCHING_SUBSCRIBERS = 0x10
 const BETWEEN_MS = 300

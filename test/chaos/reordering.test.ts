@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { Overtaken } from '../durability/checker.ts'
 import { Logbook } from './fault-log.ts'
-import { mayOvertake } from './reordering.ts'
 import type { Deed } from './plan.ts'
+import { mayOvertake } from './reordering.ts'
 
 /** Each node is dialled ten seconds after the one before. */
 const sentTo = (...nodes: string[]) => ({

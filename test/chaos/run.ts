@@ -1,9 +1,9 @@
 import type { History } from '../durability/checker.ts'
-import { Cluster, type ClusterOptions } from './cluster.ts'
-import { Crowd } from './workload.ts'
 import { type CheckName, type Finding, Judge } from './checker.ts'
+import { Cluster, type ClusterOptions } from './cluster.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { Probes } from './probes.ts'
+import { Crowd } from './workload.ts'
 
 export interface ChaosOptions extends ClusterOptions {
   seed: number

@@ -5,9 +5,9 @@ import type { Peer, PeerOptions, Surroundings } from '../durability/peer.ts'
 import { untilReal } from '../durability/process-node.ts'
 import { Publisher } from '../durability/publisher.ts'
 import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
+import type { Finding, Judge } from './checker.ts'
 import { Listener, Mortal, type Overheard, Passer } from './clients.ts'
 import type { Cluster } from './cluster.ts'
-import type { Finding, Judge } from './checker.ts'
 
 const TOPICS = ['t/a', 't/b', 't/c', 't/d']
 const FILTERS = ['t/#', 't/a', 't/+', 't/b', '+/c']

@@ -1,6 +1,9 @@
+import { AuthGate } from '../../src/auth/index.ts'
+import { NoAuth } from '../../src/auth/none.ts'
 import { assert } from '../../src/base/assert.ts'
 import type { Clock } from '../../src/base/clock.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
 import type { CrashOptions } from '../../src/kv/engine/memory/simulated.ts'
 import { Store } from '../../src/kv/store/store.ts'
@@ -8,15 +11,8 @@ import { type MqttOptions, MqttServer } from '../../src/mqtt/index.ts'
 import type { Transport } from '../../src/mqtt/listener/index.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import { verifyNode } from '../../src/node/verify.ts'
-import { NoAuth } from '../../src/auth/none.ts'
-import {
-  AuthGate,
-  EventBus,
-  ReservedTopics,
-  SettingsSource,
-  stay,
-  type TenantSettings,
-} from '../../src/plugin/index.ts'
+import { stay, type TenantSettings } from '../../src/plugin/index.ts'
+import { SettingsSource } from '../../src/tenant/index.ts'
 import type { SimulatedProcess, World } from '../sim/world.ts'
 import type { Dial } from './peer.ts'
 

@@ -2,15 +2,8 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { OTHER_TENANTS } from '../../src/events/drop-counters.ts'
 import { EventLog } from '../../src/events/event-log.ts'
-import {
-  type BrokerEvent,
-  DROP_REASONS,
-  DropCounters,
-  EVENTS,
-  EventBus,
-  type EventPlugin,
-  type EventType,
-} from '../../src/plugin/index.ts'
+import { DROP_REASONS, DropCounters, EVENTS, EventBus, type EventType } from '../../src/events/index.ts'
+import type { BrokerEvent, EventPlugin } from '../../src/plugin/index.ts'
 import { figuresOf, ManualClock, recordingLogger, tenant } from '../plugin/helpers.ts'
 
 const acme = tenant('acme')

@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { DROP_REASONS, EVENTS } from '../../src/events/index.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
 import { endedWord, refusedWord } from '../../src/mqtt/connection/disconnect-reasons.ts'
-import { DROP_REASONS, EVENTS } from '../../src/plugin/index.ts'
 
 /** All of src but the catalogue itself. */
 function sources(): string {

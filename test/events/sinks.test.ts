@@ -1,11 +1,12 @@
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { type BrokerAccess, EventBus, ReservedTopics } from '../../src/plugin/index.ts'
+import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import { checkSink } from '../../src/events/sinks/filter.ts'
 import { makeSinks, type Sink } from '../../src/events/sinks/index.ts'
 import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.ts'
 import type { TopicSink } from '../../src/events/sinks/topic.ts'
+import type { BrokerAccess } from '../../src/plugin/index.ts'
 import { figuresOf, ManualClock, recordingLogger, tenant } from '../plugin/helpers.ts'
 
 const defaults = Object.entries(SINK_OPTIONS).map(([name, option]) => [name, option.default])

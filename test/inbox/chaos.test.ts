@@ -9,10 +9,10 @@ import { inboxStart } from '../../src/inbox/store/schema.ts'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import { type ChaosOptions, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
+import { SimLinks } from './feed/links.ts'
 import { Device, Fleet, Publisher } from './fleet.ts'
 import { GroupFleet } from './fleet-group.ts'
 import { TENANT } from './harness.ts'
-import { SimLinks } from './feed/links.ts'
 
 type Options = Partial<ChaosOptions<Command, Response, Query, Answer, Effect>>
 

@@ -13,13 +13,13 @@ import {
 } from '../../src/inbox/feed/remote/codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Answer, Command, Query, Response } from '../../src/inbox/store/command.ts'
-import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/queue-entry-codec.ts'
-import { decodeGroup, encodeGroup, type Group } from '../../src/inbox/store/group-record.ts'
-import { decodeHead, encodeHead } from '../../src/inbox/store/timer-head.ts'
 import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
+import { decodeGroup, encodeGroup, type Group } from '../../src/inbox/store/group-record.ts'
+import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/queue-entry-codec.ts'
 import * as records from '../../src/inbox/store/records.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
+import { decodeHead, encodeHead } from '../../src/inbox/store/timer-head.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../formats.ts'
 
 const MS = 1_700_000_000_000

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { Attaching } from '../../src/inbox/session-ownership.ts'
 import type { InboxRanges } from '../../src/inbox/feed/scheduler.ts'
-import type { FrontLeases } from '../../src/inbox/leases/lease-holder.ts'
 import { Owners } from '../../src/inbox/leases/attached-sessions.ts'
+import type { FrontLeases } from '../../src/inbox/leases/lease-holder.ts'
+import { Attaching } from '../../src/inbox/session-ownership.ts'
 import type { AttachCommand, Command, DetachCommand } from '../../src/inbox/store/command.ts'
 import { TestClock } from './harness.ts'
 

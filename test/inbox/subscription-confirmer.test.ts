@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { Confirms } from '../../src/inbox/subscription-confirmer.ts'
 import type { Owner } from '../../src/inbox/contract.ts'
 import type { QueueFeed } from '../../src/inbox/feed/session-feed.ts'
+import { Confirms } from '../../src/inbox/subscription-confirmer.ts'
 
 const owner = { connection: 'n1/2' } as Owner
 

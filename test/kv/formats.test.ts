@@ -22,9 +22,9 @@ import {
   settingValue,
 } from '../../src/kv/meta/schema.ts'
 import { FrameCursor } from '../../src/kv/raft/frame-bytes.ts'
+import { hashWrites, joinHashes } from '../../src/kv/range/checksum.ts'
 import type { RangeDescriptor, ServiceName } from '../../src/kv/range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../src/kv/range/entry.ts'
-import { hashWrites, joinHashes } from '../../src/kv/range/checksum.ts'
 import { decodeMergeState, encodeMergeState } from '../../src/kv/range/merge.ts'
 import * as rangeSchema from '../../src/kv/range/schema.ts'
 import {
@@ -37,14 +37,14 @@ import {
   serviceOf,
 } from '../../src/kv/remote/call-codec.ts'
 import { decodeLetters, encodeLetters } from '../../src/kv/remote/lease-links.ts'
-import { decodePackets, encodePackets } from '../../src/kv/remote/packet-codec.ts'
 import { RECEIPT } from '../../src/kv/remote/memory-acks.ts'
+import { decodePackets, encodePackets } from '../../src/kv/remote/packet-codec.ts'
 import type { Pair } from '../../src/kv/snapshot/chunker.ts'
 import { Packer, Unpacker } from '../../src/kv/snapshot/chunker.ts'
 import { decodeMarker, encodeMarker } from '../../src/kv/snapshot/schema.ts'
-import { ANSWERS } from '../../src/kv/store/transport/response-codec.ts'
-import type { Packet } from '../../src/kv/store/transport/packet.ts'
 import * as raftSchema from '../../src/kv/store/replica/raft-schema.ts'
+import type { Packet } from '../../src/kv/store/transport/packet.ts'
+import { ANSWERS } from '../../src/kv/store/transport/response-codec.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../formats.ts'
 import { bytes, LIMITS } from './snapshot/fixture.ts'
 

@@ -8,8 +8,8 @@ import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import WebSocket from 'ws'
 import { formatPretty } from '../../src/telemetry/logging.ts'
-import { TEST_AUTH } from '../support/broker.ts'
 import { ANY_PORTS, type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
+import { TEST_AUTH } from '../support/broker.ts'
 
 const UNSAFE = /[\u0080-\u009f\u202e\u2066\u2028\u2029]/
 const HOSTILE_ID = 'a\u009b31m\u202eb\u2066c\u2028d'

@@ -15,8 +15,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { openDataFolder, openUsedFolder, prepareDataFolder } from '../../src/node/data-dir/data-dir.ts'
-import { acquireLock, findHolder } from '../../src/node/data-dir/lock.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
+import { acquireLock, findHolder } from '../../src/node/data-dir/lock.ts'
 import { processMark } from '../../src/node/data-dir/process-start-time.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-folder-'))

@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import type { HostId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import type { Config } from '../../src/config/index.ts'
 import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
-import type { Config } from '../../src/config/index.ts'
 import { openEngine, storePath } from '../../src/node/engine.ts'
 
 vi.setConfig({ testTimeout: 30_000 })

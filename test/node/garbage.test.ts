@@ -8,8 +8,8 @@ import { afterAll, expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { encodePacket } from '../../src/mqtt/codec/index.ts'
 import { builtMain } from '../build.ts'
-import { connectOf } from '../mqtt/session/values.ts'
 import { ANY_PORTS, endAll, spawnProgram } from '../cli/run-cli.ts'
+import { connectOf } from '../mqtt/session/values.ts'
 
 const CONNECTS = 4_000
 /** A whole connection is over 5,000. Node.js itself holds on to the socket until a full collection. */

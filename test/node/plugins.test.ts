@@ -1,18 +1,12 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { CircuitBreaker } from '../../src/plugin/circuit-breaker.ts'
-import {
-  AuthGate,
-  type AuthPlugin,
-  type AuthResult,
-  EventBus,
-  type EventPlugin,
-  type ExtendedAuthRequest,
-  type PluginHostOptions,
-  startPlugins,
-} from '../../src/plugin/index.ts'
+import { AuthGate } from '../../src/auth/index.ts'
+import { EventBus } from '../../src/events/index.ts'
 import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.ts'
+import { type PluginHostOptions, startPlugins } from '../../src/node/plugins.ts'
+import { CircuitBreaker } from '../../src/plugin/circuit-breaker.ts'
+import type { AuthPlugin, AuthResult, EventPlugin, ExtendedAuthRequest } from '../../src/plugin/index.ts'
 import { authRequest, figuresOf, ManualClock, recordingLogger, temporaryFolder, tenant } from '../plugin/helpers.ts'
 
 const never = () => new Promise<never>(() => {})

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import type { RouteChange } from '../../src/dist/index.ts'
+import type { EventBus } from '../../src/events/index.ts'
 import { tellRoutes } from '../../src/node/route-events.ts'
-import type { EventBus } from '../../src/plugin/index.ts'
 
 test('a route that could not be taken back is told of, but not where this node stops: others take it back', () => {
   const told: unknown[] = []

@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
+import { EventBus } from '../../src/events/index.ts'
 import {
   type BrokerAccess,
   type Delivery,
-  EventBus,
   type Receivers,
   SubBrokerGate,
   type SubBrokerPlugin,

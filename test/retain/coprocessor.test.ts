@@ -3,10 +3,10 @@ import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { Range } from '../../src/kv/range/range.ts'
-import { readHead } from '../../src/retain/store/usage-index.ts'
 import { commandBytes, decodeCommands, encodeCommands, type RetainCommand } from '../../src/retain/store/codec.ts'
 import { type RetainAnswer, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
 import { behindBooks, messageSlot, topicKey } from '../../src/retain/store/schema.ts'
+import { readHead } from '../../src/retain/store/usage-index.ts'
 import { CountingReader, LocalRanges, matchAll, message, NO_LIMITS, START_MS, TENANT } from './harness.ts'
 
 const key = (topic: string) => topicKey(TENANT, topic)

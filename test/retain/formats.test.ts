@@ -1,6 +1,5 @@
 import type { TenantId } from '../../src/base/ids.ts'
 import type { Message } from '../../src/base/message.ts'
-import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/usage-index.ts'
 import {
   decodeCommands,
   encodeCommands,
@@ -9,6 +8,7 @@ import {
 } from '../../src/retain/store/codec.ts'
 import type { RetainAnswer, RetainQuery } from '../../src/retain/store/coprocessor.ts'
 import * as schema from '../../src/retain/store/schema.ts'
+import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/usage-index.ts'
 import { type EachType, type Format, frozen, STRUCTURED } from '../formats.ts'
 
 const TIMESTAMP = 1_700_000_000_000 * 1_024

@@ -9,9 +9,9 @@ import { decodeEntry, encodeEntry } from '../../src/kv/range/entry.ts'
 import { Range } from '../../src/kv/range/range.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
-import type { Counted } from '../../src/retain/store/usage-index.ts'
 import type { RetainCommand, RetainResponse } from '../../src/retain/store/codec.ts'
 import { type RetainAnswer, type RetainQuery, retainCoprocessor } from '../../src/retain/store/coprocessor.ts'
+import type { Counted } from '../../src/retain/store/usage-index.ts'
 import type { RequestHandler } from '../../src/rpc/index.ts'
 
 export const TENANT = 'acme' as TenantId

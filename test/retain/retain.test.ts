@@ -7,7 +7,6 @@ import { topicMatches } from '../../src/base/topic.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { RetainClient } from '../../src/retain/client.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
-import { readUsage } from '../../src/retain/store/usage-index.ts'
 import {
   behindBooks,
   booksStart,
@@ -20,6 +19,7 @@ import {
   timeKey,
   topicKey,
 } from '../../src/retain/store/schema.ts'
+import { readUsage } from '../../src/retain/store/usage-index.ts'
 import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
 import { LocalRanges, matchAll, message, NO_LIMITS, nodesOn, START_MS, TENANT } from './harness.ts'
 

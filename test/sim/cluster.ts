@@ -15,8 +15,8 @@ import type { MatchMessage } from '../../src/kv/lease/index.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver } from '../../src/kv/range/coprocessor.ts'
 import { decodePackets, encodePackets } from '../../src/kv/remote/packet-codec.ts'
 import { MatchLeases } from '../../src/kv/store/match-leases.ts'
-import type { Packet } from '../../src/kv/store/transport/packet.ts'
 import { Store, type StoreOptions } from '../../src/kv/store/store.ts'
+import type { Packet } from '../../src/kv/store/transport/packet.ts'
 import type { SimulatedProcess, World } from './world.ts'
 
 export interface ClusterOptions<Command, Response, Query, Answer, Effect> {

@@ -5,12 +5,12 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { afterEach, expect, test, vi } from 'vitest'
-import { MetricReader } from '../../src/api/index.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import type { Logger } from '../../src/base/logging.ts'
 import { Histogram, type MetricSink } from '../../src/base/metrics.ts'
 import { InfluxPush } from '../../src/telemetry/influx.ts'
 import { LineWriter } from '../../src/telemetry/line-protocol.ts'
+import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { freePorts } from '../support/free-ports.ts'
 
 const ends: (() => void)[] = []

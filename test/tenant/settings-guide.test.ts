@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
-import { SETTINGS } from '../../src/plugin/index.ts'
+import { SETTINGS } from '../../src/tenant/index.ts'
 
 test('the guide names every setting with its default and range', () => {
   const guide = readFileSync('src/plugin/README.md', 'utf8')

@@ -1,7 +1,7 @@
 import { describe, expect, expectTypeOf, test, vi } from 'vitest'
 import type { OptionValues } from '../../src/base/option.ts'
 import type { SettingsPlugin, TenantSettings } from '../../src/plugin/index.ts'
-import { defaultSettings, parseSettings, SETTINGS, SettingsSource, validateSettings } from '../../src/plugin/index.ts'
+import { defaultSettings, parseSettings, SETTINGS, SettingsSource, validateSettings } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'
 import { CLIENT_SETTINGS } from '../../src/tenant/settings-client.ts'
 import { PROTOCOL_SETTINGS } from '../../src/tenant/settings-protocol.ts'

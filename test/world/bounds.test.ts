@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
-import { type Answer, Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { type Answer, Caller, connected, KEPT } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 import { Traffic } from './traffic.ts'
 import type { BrokerWorld } from './world.ts'

@@ -1,7 +1,7 @@
+import type { Link } from './client-connection.ts'
 import type { Device, Subscription } from './device.ts'
 import type { Faults } from './faults.ts'
 import { GROUP, type Ledger, matches, type Publish } from './history.ts'
-import type { Link } from './client-connection.ts'
 import { MEET_MS } from './ownership.ts'
 import type { BrokerWorld } from './world.ts'
 

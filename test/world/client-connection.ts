@@ -1,8 +1,8 @@
 import type { Buffer } from 'node:buffer'
 import mqtt, { type IConnectPacket, type IPublishPacket, type Packet, type QoS } from 'mqtt-packet'
 import type { Device } from './device.ts'
-import { GROUP, type Publish } from './history.ts'
 import type { Line } from './fake-socket.ts'
+import { GROUP, type Publish } from './history.ts'
 import type { Machine } from './node.ts'
 
 /** What the broker answers to a client's packet; to a PUBLISH, by its QoS. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 

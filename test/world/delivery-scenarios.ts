@@ -1,7 +1,7 @@
 import type { IConnectPacket, QoS } from 'mqtt-packet'
-import { Caller, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
 import { oneOf } from './plan.ts'
+import { Caller, KEPT } from './scripted-client.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** In a healthy cluster a message arrives within this time, also across a leader transfer or a split. */

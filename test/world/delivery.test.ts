@@ -1,8 +1,8 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Wills } from '../../src/node/wills.ts'
-import { Caller, connected, KEPT } from './scripted-client.ts'
 import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Machine } from './node.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 

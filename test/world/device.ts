@@ -7,8 +7,8 @@ import type {
   Packet,
   QoS,
 } from 'mqtt-packet'
-import { GROUP, type Ledger, matches, type Publish, payloadOf } from './history.ts'
 import { Link } from './client-connection.ts'
+import { GROUP, type Ledger, matches, type Publish, payloadOf } from './history.ts'
 import type { Machine } from './node.ts'
 import { Ownership } from './ownership.ts'
 import { type Outgoing, SessionState } from './session.ts'

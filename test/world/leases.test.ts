@@ -1,12 +1,12 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { NodeHolder, NodeLeader } from '../../src/kv/lease/index.ts'
 import { seeds } from '../sim/seeds.ts'
-import { TENANT } from './scripted-client.ts'
 import { Device } from './device.ts'
 import { Ledger } from './history.ts'
 import type { Machine } from './node.ts'
 import { LONG } from './plan.ts'
 import { run } from './run.ts'
+import { TENANT } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 
 const TEST_MS_MAX = 400_000

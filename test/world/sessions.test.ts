@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 

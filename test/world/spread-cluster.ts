@@ -1,8 +1,8 @@
-import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { Names } from '../../src/admin/node-names.ts'
 import { Steering } from '../../src/admin/ranges/balancer-admin.ts'
-import { TENANT } from './scripted-client.ts'
+import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine, Node } from './node.ts'
+import { TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 export const SERVICES = ['dist', 'inbox', 'retain'] as const

@@ -1,7 +1,7 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import { Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { Caller, connected, KEPT } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
 
 // A client whose node has failed connects to another one. Each node leads one range of each service, and there is a client in

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { Caller, CLOSED, connected } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { Caller, CLOSED, connected } from './scripted-client.ts'
 import { spreadCluster } from './spread-cluster.ts'
 
 const SERVER_BUSY = 0x89

@@ -1,5 +1,5 @@
-import { type Answer, type Caller, connected, KEPT } from './scripted-client.ts'
 import type { Machine } from './node.ts'
+import { type Answer, type Caller, connected, KEPT } from './scripted-client.ts'
 import { THIRDS } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 

@@ -1,9 +1,9 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Keeper } from '../../kv/controller/balance-controller.ts'
 import type { MoveOrder, Mover } from '../../mqtt/index.ts'
 import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Keeper } from '../../kv/controller/balance-controller.ts'
 import type { Names } from '../node-names.ts'
 
 export interface DrainInfo {

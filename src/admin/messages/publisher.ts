@@ -6,7 +6,8 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import type { Router, TenantTraffic } from '../../mqtt/index.ts'
-import type { QuotaBook, RateName, SettingsSource, TenantSettings } from '../../plugin/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import type { QuotaBook, RateName, SettingsSource } from '../../tenant/index.ts'
 import { type GivenMessage, quote, toMessage } from './dto.ts'
 
 /** What is published over HTTP and not answered yet: of more, callers are asked to come again. */

@@ -1,9 +1,9 @@
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Control, Question } from '../../rpc/admin-rpc.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import type { Outcome, Published, Publisher } from './publisher.ts'
+import type { Control, Question } from '../../rpc/admin-rpc.ts'
 import type { GivenMessage } from './dto.ts'
+import type { Outcome, Published, Publisher } from './publisher.ts'
 
 const ASK = 'publish'
 /** Longer than a message waits for a majority. */

@@ -2,11 +2,11 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_BYTES } from '../../base/message.ts'
+import type { EventBus } from '../../events/index.ts'
 import type { Retainer } from '../../mqtt/index.ts'
-import type { EventBus } from '../../plugin/index.ts'
 import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
-import type { Publisher } from './publisher.ts'
 import { type GivenMessage, quote, type ShownMessage, showMessage } from './dto.ts'
+import type { Publisher } from './publisher.ts'
 
 /** Of one page; a message larger than that comes alone. */
 const PAGE_BYTES = 1024 * 1024

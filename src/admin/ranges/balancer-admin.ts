@@ -11,10 +11,16 @@ import {
   type RuleText,
   textsFrom,
 } from '../../kv/balance/index.ts'
-import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import {
+  BALANCER_SECTION,
+  configuredTexts,
+  type Replication,
+  rulesFromTexts,
+  textsOf,
+} from '../../kv/controller/rules.ts'
+import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
 import type { Names } from '../node-names.ts'
-import { BALANCER_SECTION, configuredTexts, type Replication, rulesFromTexts, textsOf } from '../../kv/controller/rules.ts'
 
 export interface SteeringOptions {
   meta: MetaRanges

@@ -9,9 +9,9 @@ import {
   type Rules,
   type StoreView,
 } from '../../kv/balance/index.ts'
-import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
-import { Forgotten } from '../../kv/controller/unknown-stores.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import { Forgotten } from '../../kv/controller/unknown-stores.ts'
+import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
 import type { Names } from '../node-names.ts'
 
 export interface DepartureOptions {

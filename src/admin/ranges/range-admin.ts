@@ -7,8 +7,8 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import type { Store } from '../../kv/store/store.ts'
 import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Gather } from './range-collector.ts'
 import type { Names } from '../node-names.ts'
+import type { Gather } from './range-collector.ts'
 
 export interface ByHandOptions {
   control: Control

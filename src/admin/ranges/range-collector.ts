@@ -1,13 +1,13 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
+import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import { explain, type Landscape, type Rules } from '../../kv/balance/index.ts'
+import type { HeardRange } from '../../kv/controller/store-reports.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Member } from '../../cluster/member-list.ts'
 import type { Names } from '../node-names.ts'
-import type { HeardRange } from '../../kv/controller/store-reports.ts'
 import {
   type AskedNode,
   mergePages,

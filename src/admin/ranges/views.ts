@@ -1,7 +1,7 @@
 import type { HostId } from '../../base/ids.ts'
+import { type HeardRange, LAG_SMALL } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
-import { type HeardRange, LAG_SMALL } from '../../kv/controller/store-reports.ts'
 
 /** Which ranges are asked for: those behind `after`, in the order of their ids. */
 export interface RangeQuery {

@@ -3,9 +3,9 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Health } from '../../base/health.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Member } from '../../cluster/member-list.ts'
 import type { MoveOrder, Mover } from '../../mqtt/index.ts'
 import type { Control, Question } from '../../rpc/admin-rpc.ts'
-import type { Member } from '../../cluster/member-list.ts'
 import { LOOK_MS, type Move, type NodeLoad, nextLookMs, planEmptying, planMoves } from './plan.ts'
 
 export interface RebalanceOptions {

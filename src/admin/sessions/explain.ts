@@ -2,11 +2,11 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId, InboxId, TenantId } from '../../base/ids.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedNode } from '../../dist/index.ts'
 import { groupInbox, type Inbox, inboxStart } from '../../inbox/index.ts'
+import type { HeardRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Control } from '../../rpc/admin-rpc.ts'
 import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
 import type { Names } from '../node-names.ts'
-import type { HeardRange } from '../../kv/controller/store-reports.ts'
 import type { SessionAnswers } from './rpc-handlers.ts'
 
 export interface ExplainOptions {

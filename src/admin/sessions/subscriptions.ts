@@ -5,8 +5,8 @@ import type { Inbox, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
 import type { Subscribed, SubscribeWish } from '../../mqtt/index.ts'
 import type { SilentNode } from '../../rpc/broadcast.ts'
-import { pageOfFilters } from './rpc-handlers.ts'
 import type { AwaySubscriptions } from './offline-subscriptions.ts'
+import { pageOfFilters } from './rpc-handlers.ts'
 import { keyOf, type Sessions, unknown } from './sessions.ts'
 
 export interface SubscriptionInfo {

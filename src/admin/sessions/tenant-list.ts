@@ -1,9 +1,10 @@
 import { BrokerError } from '../../base/errors.ts'
 import { FirstTexts, isBehind } from '../../base/top-k.ts'
-import type { SettingsSource } from '../../plugin/index.ts'
+import type { TenantStored } from '../../inbox/index.ts'
+import type { RetainStats } from '../../retain/index.ts'
 import type { Control } from '../../rpc/admin-rpc.ts'
 import type { Everywhere } from '../../rpc/broadcast.ts'
-import type { Services } from '../../node/services.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import { PAGE_MAX } from './rpc-handlers.ts'
 import type { Sessions } from './sessions.ts'
 import { mergeTenants, type TenantList, type TenantParts } from './views.ts'
@@ -15,7 +16,9 @@ export interface TenantListerOptions {
   /** All nodes: any may lead ranges. */
   everywhere: Everywhere
   sessions: Pick<Sessions, 'ask'>
-  services: Pick<Services, 'storedByTenant'>
+  services: {
+    storedByTenant(): { sessions: ReadonlyMap<string, TenantStored>; retained: ReadonlyMap<string, RetainStats> }
+  }
   settings: Pick<SettingsSource, 'named'>
 }
 

@@ -1,16 +1,10 @@
+import { isTenantName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import {
-  isTenantName,
-  limitOf,
-  type Quotas,
-  RESOURCES,
-  type Resource,
-  type SettingsSource,
-} from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { Control } from '../../rpc/admin-rpc.ts'
 import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
+import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'
 
 /** What a tenant has of something, or used of it in the last second, on all nodes together. */
 export interface QuotaInfo {

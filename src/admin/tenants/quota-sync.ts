@@ -1,8 +1,8 @@
 import type { HostId, TenantId } from '../../base/ids.ts'
 import type { StoredTenants } from '../../inbox/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
-import type { QuotaReport, Quotas } from '../../plugin/index.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
+import type { QuotaReport, Quotas } from '../../tenant/index.ts'
 
 /** Beside heartbeats: shares that are late are wrong, and a slow link for deliveries must not make them so. */
 const QUOTAS: MessageChannel<Uint8Array> = {

@@ -1,7 +1,8 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
-import { parseSettings, type SettingsSource, type TenantSettings } from '../../plugin/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
 
 /** Sections of the settings in the `meta` range: one record a tenant, and one for all. */
 export const TENANT_SECTION = 'tenants'

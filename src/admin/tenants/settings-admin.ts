@@ -1,7 +1,9 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
 import {
   parseSettings,
   SETTING_SOURCES,
@@ -9,10 +11,8 @@ import {
   type SettingLayers,
   type SettingSource,
   type SettingsSource,
-  type TenantSettings,
-} from '../../plugin/index.ts'
+} from '../../tenant/index.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
-import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
 
 export interface SettingsDeskOptions {

@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/logging.ts'
+import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
-import { isRuleTag } from '../../cluster/tags.ts'
 
 /** Section of the settings in the `meta` range: one record a rule, under its prefix. */
 export const TRAFFIC_SECTION = 'traffic'

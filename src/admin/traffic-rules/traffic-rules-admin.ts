@@ -1,11 +1,11 @@
+import { isTenantName } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { MetaCommand } from '../../kv/meta/index.ts'
-import { isTenantName } from '../../auth/identity.ts'
-import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
-import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import type { Names } from '../node-names.ts'
 import { isRuleTag } from '../../cluster/tags.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { MetaCommand } from '../../kv/meta/index.ts'
+import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
+import type { Names } from '../node-names.ts'
 import { encodeRule, TRAFFIC_SECTION } from './records.ts'
 
 export interface TrafficDeskOptions {

@@ -1,15 +1,15 @@
-import type { ApiRequest, ApiRoute, EventSink, Schema } from '../index.ts'
+import type { Explain } from '../../admin/sessions/explain.ts'
+import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
+import type { TopClients } from '../../admin/sessions/top.ts'
+import type { TraceWish } from '../../admin/sessions/trace.ts'
+import { TRACE_SECONDS_MAX, type Traces } from '../../admin/sessions/traces.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
-import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
-import type { Explain } from '../../admin/sessions/explain.ts'
+import type { ApiRequest, ApiRoute, EventSink, Schema } from '../index.ts'
 import { EXPLANATION } from './session-schemas.ts'
 import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
-import type { TopClients } from '../../admin/sessions/top.ts'
-import type { TraceWish } from '../../admin/sessions/trace.ts'
-import { TRACE_SECONDS_MAX, type Traces } from '../../admin/sessions/traces.ts'
 
 const TRACE_SECONDS = 300
 /** Between two looks for events of a trace that is read as a stream. */

@@ -1,7 +1,7 @@
-import type { ApiRoute, Schema } from '../index.ts'
-import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
 import type { Drain } from '../../admin/maintenance/drain.ts'
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
+import type { ApiRoute, Schema } from '../index.ts'
 
 const LEVEL = { type: 'string', enum: LOG_LEVELS } as const
 const LEVELS: Schema = {

@@ -1,8 +1,8 @@
-import type { ApiRequest, ApiRoute } from '../index.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { LiveMessages } from './subscribe-sse.ts'
-import type { Publisher } from '../../admin/messages/publisher.ts'
 import { type GivenMessage, MESSAGE } from '../../admin/messages/dto.ts'
+import type { Publisher } from '../../admin/messages/publisher.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { ApiRequest, ApiRoute } from '../index.ts'
+import type { LiveMessages } from './subscribe-sse.ts'
 
 /** Messages of one batch. */
 const BATCH_MAX = 1_000

@@ -1,13 +1,14 @@
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
-import { BrokerError } from '../../base/errors.ts'
-import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import type { Act, ByHand } from '../../admin/ranges/range-admin.ts'
-import type { Departure } from '../../admin/ranges/decommission.ts'
-import { type Gates, gateRoutes } from '../../admin/ranges/feature-gates.ts'
-import { type Gather, PAGE_MAX } from '../../admin/ranges/range-collector.ts'
 import type { Names } from '../../admin/node-names.ts'
 import type { Steering } from '../../admin/ranges/balancer-admin.ts'
+import type { Departure } from '../../admin/ranges/decommission.ts'
+import type { Gates } from '../../admin/ranges/feature-gates.ts'
+import type { Act, ByHand } from '../../admin/ranges/range-admin.ts'
+import { type Gather, PAGE_MAX } from '../../admin/ranges/range-collector.ts'
 import type { StoreInfo } from '../../admin/ranges/stores.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import { gateRoutes } from './feature-gates.ts'
 
 /** Parts of the operator's side of the ranges. */
 export interface Desk {

@@ -1,6 +1,6 @@
-import type { ApiRequest, ApiRoute } from '../index.ts'
-import { BrokerError } from '../../base/errors.ts'
 import type { Rebalance, RebalanceWish } from '../../admin/rebalance/rebalance.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { ApiRequest, ApiRoute } from '../index.ts'
 
 const WISH = {
   spreadPercent: { type: 'number', description: 'how far above the mean a node must be' },

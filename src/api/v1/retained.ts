@@ -1,8 +1,8 @@
-import type { ApiRequest, ApiRoute } from '../index.ts'
-import { BrokerError } from '../../base/errors.ts'
-import { PAGE_MESSAGES_MAX, type Retained, type RetainedQuery } from '../../admin/messages/retained.ts'
-import { isTrue, tenantOf } from './messages.ts'
 import { type GivenMessage, MESSAGE } from '../../admin/messages/dto.ts'
+import { PAGE_MESSAGES_MAX, type Retained, type RetainedQuery } from '../../admin/messages/retained.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { ApiRequest, ApiRoute } from '../index.ts'
+import { isTrue, tenantOf } from './messages.ts'
 
 const PAGE = {
   filter: { type: 'string', default: '#', description: 'topic filter; # leaves out topics that begin with $' },

@@ -1,13 +1,22 @@
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
+import type { SessionQuery, Sessions } from '../../admin/sessions/sessions.ts'
+import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
+import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Elsewhere, SubscribeWish } from '../../mqtt/index.ts'
-import { PAGE_MAX } from '../../admin/sessions/rpc-handlers.ts'
-import { ENDED, EXPIRED, SESSION, SESSIONS, SUBSCRIPTION, SUBSCRIPTIONS, TENANTS, UNSUBSCRIBED } from './session-schemas.ts'
-import type { SessionQuery, Sessions } from '../../admin/sessions/sessions.ts'
-import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
-import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
+import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import {
+  ENDED,
+  EXPIRED,
+  SESSION,
+  SESSIONS,
+  SUBSCRIPTION,
+  SUBSCRIPTIONS,
+  TENANTS,
+  UNSUBSCRIBED,
+} from './session-schemas.ts'
 
 const PAGE_DEFAULT = 100
 

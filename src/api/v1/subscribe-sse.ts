@@ -1,4 +1,4 @@
-import type { EventSink } from '../index.ts'
+import { quote, showMessage } from '../../admin/messages/dto.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -6,7 +6,7 @@ import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../base/topic.ts'
 import { type LocalTable, Watcher } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
-import { quote, showMessage } from '../../admin/messages/dto.ts'
+import type { EventSink } from '../index.ts'
 
 /** Filters of one reader. */
 const FILTERS_MAX = 64

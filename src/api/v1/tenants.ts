@@ -1,8 +1,8 @@
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import type { QuotaDesk } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsDesk } from '../../admin/tenants/settings-admin.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 
 const OWN = '/tenants/:tenant/settings'
 /** Of no tenant: callers of one never reach what holds for all. */

@@ -1,6 +1,6 @@
-import type { ApiRoute, Schema } from '../index.ts'
-import type { TrafficRule } from '../../rpc/index.ts'
 import type { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
+import type { TrafficRule } from '../../rpc/index.ts'
+import type { ApiRoute, Schema } from '../index.ts'
 
 const TAG: Schema = { type: 'string', description: 'one of node.tags, or zone=ZONE' }
 const OTHERWISE: Schema = {

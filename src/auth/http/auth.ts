@@ -2,6 +2,8 @@ import { isUtf8 } from 'node:buffer'
 import { createHmac, randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { type HttpAnswer, HttpClient, type HttpEnvironment, isRedirect } from '../../base/io/http-client.ts'
+import { UselessAnswer } from '../../base/io/invalid-response.ts'
 import type { QoS } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type {
@@ -13,11 +15,10 @@ import type {
   PublishDecision,
   SubscribeDecision,
 } from '../../plugin/contract.ts'
+import { type GuardOptions, PluginGuard, RequestDeclined } from '../../plugin/guard.ts'
 import { ExpiringMap } from '../expiring-map.ts'
-import { type HttpAnswer, HttpClient, type HttpEnvironment, isRedirect } from '../../base/io/http-client.ts'
-import { type GuardOptions, PluginGuard, RequestDeclined, UselessAnswer } from '../../plugin/guard.ts'
-import { readAnswer, readCheck } from './response.ts'
 import type { AuthHttpOptions } from './options.ts'
+import { readAnswer, readCheck } from './response.ts'
 
 const ANSWER_BYTES_MAX = 256 * 1024
 const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }

@@ -1,10 +1,11 @@
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
-import { readGrant } from '../permissions-parser.ts'
-import { isTenantName } from '../identity.ts'
-import { isReasonCode } from '../guard.ts'
-import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
 import { describeStatus, type HttpAnswer, isRedirect } from '../../base/io/http-client.ts'
-import { RequestDeclined, UselessAnswer } from '../../plugin/guard.ts'
+import { UselessAnswer } from '../../base/io/invalid-response.ts'
+import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
+import { RequestDeclined } from '../../plugin/guard.ts'
+import { isReasonCode } from '../guard.ts'
+import { isTenantName } from '../identity.ts'
+import { readGrant } from '../permissions-parser.ts'
 
 /** What the webhook answers to a CONNECT, as JSON: these keys and no others, so that a misspelt one widens nothing. */
 interface Answer {

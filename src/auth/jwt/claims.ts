@@ -1,9 +1,9 @@
 import type { JWTPayload } from 'jose'
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
-import { readGrant } from '../permissions-parser.ts'
+import type { AuthResult } from '../../plugin/contract.ts'
 import { isTenantName } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
-import type { AuthResult } from '../../plugin/contract.ts'
+import { readGrant } from '../permissions-parser.ts'
 import type { JwtOptions } from './options.ts'
 
 /** Who a token says that a client is, once its signature and times are found right. */

@@ -2,16 +2,22 @@ import { resolve } from 'node:path'
 import { decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayload, jwtVerify } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
+import { UselessAnswer } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { AuthPlugin, AuthRequest, AuthResult, ExtendedAuthRequest, ExtendedAuthResult } from '../../plugin/contract.ts'
-import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
-import { UselessAnswer } from '../../plugin/guard.ts'
+import type {
+  AuthPlugin,
+  AuthRequest,
+  AuthResult,
+  ExtendedAuthRequest,
+  ExtendedAuthResult,
+} from '../../plugin/contract.ts'
 import { readIdentity } from './claims.ts'
-import { FileKeys, type Key, type KeySource, secretKey } from './keys.ts'
-import type { JwtOptions } from './options.ts'
 import { RemoteKeys } from './jwks.ts'
 import { Signers, signedBy } from './key-revocation.ts'
+import { FileKeys, type Key, type KeySource, secretKey } from './keys.ts'
+import type { JwtOptions } from './options.ts'
 
 export interface JwtContext {
   clock: Clock

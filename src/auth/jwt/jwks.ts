@@ -1,10 +1,10 @@
 import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { UselessAnswer } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
-import { UselessAnswer } from '../../plugin/guard.ts'
-import { type Key, KeySet, type KeySource } from './keys.ts'
 import { GONE_MS, type Signers } from './key-revocation.ts'
+import { type Key, KeySet, type KeySource } from './keys.ts'
 
 export interface RemoteKeysOptions {
   clock: Clock

@@ -3,10 +3,10 @@ import { readFile } from 'node:fs/promises'
 import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
 import { FileWatch, fingerprint } from '../file-watch.ts'
-import { decodeText } from '../../base/io/text-file.ts'
 import type { Signers } from './key-revocation.ts'
 
 export type Key = CryptoKey | Uint8Array

@@ -11,8 +11,8 @@ import { unescape as percentDecode } from 'node:querystring'
 import { checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
-import { UselessAnswer } from '../../plugin/guard.ts'
 import { hostOf, portOf, proxyFor, TunnelAgent, type Variables } from './http-proxy.ts'
+import { UselessAnswer } from './invalid-response.ts'
 
 /** What all HTTP clients of a node have in common. */
 export interface HttpEnvironment {

@@ -3,7 +3,7 @@ import { BlockList, isIP, type Socket } from 'node:net'
 import { HttpsProxyAgent } from 'https-proxy-agent'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
-import { isLoopback } from '../../auth/none.ts'
+import { isLoopback } from './loopback.ts'
 
 export type Variables = Readonly<Record<string, string | undefined>>
 

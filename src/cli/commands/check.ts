@@ -4,10 +4,10 @@ import { silentLogger } from '../../base/logging.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import type { StoreReport, VerifiedRange } from '../../kv/store/offline/verify.ts'
 import { type DataFolder, FORMAT, openUsedFolder } from '../../node/data-dir/data-dir.ts'
-import { EXIT } from '../exit.ts'
-import { printFailure } from '../report-error.ts'
-import { loadFlags } from '../load-config.ts'
 import { version } from '../../node/version.ts'
+import { EXIT } from '../exit.ts'
+import { loadFlags } from '../load-config.ts'
+import { printFailure } from '../report-error.ts'
 
 /** Damaged records that are named; beyond them they are counted. */
 const DAMAGE_MAX = 1_000

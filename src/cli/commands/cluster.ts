@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import { balancers, rules, setRule, unsetRule } from './balancers.ts'
 import { collect, examples, integerFrom, WATCH, withNode } from '../common-options.ts'
+import { balancers, rules, setRule, unsetRule } from './balancers.ts'
 import { decommission } from './decommission.ts'
 import { addGates } from './feature-gates.ts'
+import { addUpkeep } from './maintenance.ts'
 import { actOnRange, explainRange, ranges } from './ranges.ts'
 import { rebalance } from './rebalance.ts'
 import { recover } from './recover.ts'
 import { stores } from './stores.ts'
-import { addUpkeep } from './maintenance.ts'
 
 type Finish = (exitCode: number) => void
 

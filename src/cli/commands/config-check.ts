@@ -1,6 +1,6 @@
 import { EXIT } from '../exit.ts'
-import { printFailure } from '../report-error.ts'
 import { type ConfigFlags, inspectFlags } from '../load-config.ts'
+import { printFailure } from '../report-error.ts'
 
 /** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
 export async function configCheck(flags: ConfigFlags & { files: boolean }): Promise<number> {

@@ -1,8 +1,8 @@
 import type { Explanation, Receiver } from '../../admin/sessions/explain.ts'
 import { askNode } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
-import { formatSilent } from '../session-tables.ts'
 import { type WatchFlags, watch } from '../output.ts'
+import { formatSilent } from '../session-tables.ts'
 import { formatBytes, formatLine, formatTable } from '../table.ts'
 import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 

@@ -1,11 +1,11 @@
-import { shownState } from '../../cluster/underlay/core/member.ts'
-import { ID_LETTERS, membersNamed } from '../../cluster/resolve-member.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
+import { ID_LETTERS, membersNamed } from '../../cluster/resolve-member.ts'
+import { shownState } from '../../cluster/underlay/core/member.ts'
 import { askNode } from '../api-client.ts'
-import { formatDetails, type NodeStatus } from './stop-status.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatAge, formatLine, formatTable } from '../table.ts'
+import { formatDetails, type NodeStatus } from './stop-status.ts'
 
 /** Prints the nodes of the cluster, as the node on the data folder sees them. */
 export async function members(flags: WatchFlags): Promise<number> {

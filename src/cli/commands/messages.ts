@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { collect, examples, integerFrom, TOKEN_FILE, withConfig } from '../common-options.ts'
-import { clearRetained, getRetained, listRetained, setRetained } from './retained.ts'
 import { withTenant } from '../tenant-option.ts'
+import { clearRetained, getRetained, listRetained, setRetained } from './retained.ts'
 
 type Finish = (exitCode: number) => void
 

@@ -11,7 +11,7 @@ export interface PasswdFlags {
 
 /** Adds, changes or deletes one user of a file for `plugins.auth: file`. */
 export async function passwd(flags: PasswdFlags): Promise<number> {
-  const { isTenantName, deleteUser, setPassword, splitUserName } = await import('../../plugin/index.ts')
+  const { isTenantName, deleteUser, setPassword, splitUserName } = await import('../../auth/index.ts')
   const name = flags.tenant === undefined ? splitUserName(flags.user) : { tenant: flags.tenant, user: flags.user }
   const shown = `${name.tenant}/${name.user}`
   if (!isTenantName(name.tenant)) {

@@ -3,11 +3,11 @@ import { silentLogger } from '../../base/logging.ts'
 import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
 import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
 import { type DataFolder, openUsedFolder } from '../../node/data-dir/data-dir.ts'
-import { CommandError, EXIT } from '../exit.ts'
-import { printFailure } from '../report-error.ts'
-import { loadFlags } from '../load-config.ts'
-import { formatTable } from '../table.ts'
 import { version } from '../../node/version.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { loadFlags } from '../load-config.ts'
+import { printFailure } from '../report-error.ts'
+import { formatTable } from '../table.ts'
 
 export interface RecoverFlags {
   range?: string[]

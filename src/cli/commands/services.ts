@@ -1,5 +1,5 @@
-import type { ServiceInstance } from '../../rpc/index.ts'
 import type { MemberList } from '../../cluster/member-list.ts'
+import type { ServiceInstance } from '../../rpc/index.ts'
 import { askNode } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'

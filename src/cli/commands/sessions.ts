@@ -2,11 +2,11 @@ import type { Expired, SessionEnd } from '../../admin/sessions/sessions.ts'
 import type { SessionInfo, SessionList } from '../../admin/sessions/views.ts'
 import { askNode } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
-import { askSubscriptions } from './subscriptions.ts'
+import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { clientPath, type TenantFlags, tenantPath } from '../tenant-option.ts'
+import { askSubscriptions } from './subscriptions.ts'
 
 interface ListFlags extends TenantFlags, WatchFlags {
   online?: boolean

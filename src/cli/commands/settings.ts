@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
-import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import type { SettingInfo, SettingList } from '../../admin/tenants/settings-admin.ts'
+import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { askNode } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
-import { printWarnings } from './config-check.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { tenantPath } from '../tenant-option.ts'
+import { printWarnings } from './config-check.ts'
 
 type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }
 

@@ -5,12 +5,12 @@ import type { RunningNode } from '../../node/contract.ts'
 import { LOG_FILE, openDataFolder } from '../../node/data-dir/data-dir.ts'
 import type { FolderLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
+import { version } from '../../node/version.ts'
 import { tellParent } from '../daemon.ts'
 import { EXIT } from '../exit.ts'
+import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { boundLogFile } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
-import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { version } from '../../node/version.ts'
 
 const READY_POLL_MS = 100
 

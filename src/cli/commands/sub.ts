@@ -1,14 +1,14 @@
+import { showBytes, showProperties } from '../../admin/messages/dto.ts'
 import { escapeText } from '../../base/escape.ts'
 import type { QoS } from '../../base/message.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
-import { showBytes, showProperties } from '../../admin/messages/dto.ts'
 import { describe, type MqttClient } from '../client/client.ts'
 import { type ClientFlags, connectClient, unlessLost } from '../client/connect.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ApiPlace, apiPlaceOf, readOverApi } from '../pubsub-http.ts'
-import { payloadOf } from './retained.ts'
 import { formatJson, formatPayload } from '../table.ts'
+import { payloadOf } from './retained.ts'
 
 export interface SubFlags extends ClientFlags {
   topic: string[]

@@ -1,8 +1,8 @@
 import type { SubscriptionInfo, SubscriptionList } from '../../admin/sessions/subscriptions.ts'
 import { askNode } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
-import { formatSubscriptions } from '../session-tables.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
+import { formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { clientPath, type TenantFlags } from '../tenant-option.ts'
 

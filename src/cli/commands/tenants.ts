@@ -1,8 +1,8 @@
 import type { TenantList } from '../../admin/sessions/views.ts'
 import { askNode } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
-import { formatSilent } from '../session-tables.ts'
 import { type WatchFlags, watch } from '../output.ts'
+import { formatSilent } from '../session-tables.ts'
 import { formatLine, formatTable } from '../table.ts'
 
 /** Prints the tenants that anything is known of. */

@@ -1,8 +1,8 @@
 import type { Top } from '../../admin/sessions/top.ts'
 import { askNode } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
-import { formatSilent } from '../session-tables.ts'
 import { type WatchFlags, watch } from '../output.ts'
+import { formatSilent } from '../session-tables.ts'
 import { formatBytes, formatTable } from '../table.ts'
 import { tenantPath } from '../tenant-option.ts'
 

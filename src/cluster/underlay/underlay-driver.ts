@@ -20,19 +20,19 @@ import {
   type SwimOptions,
   Underlay,
 } from './core/index.ts'
+import { Whereabouts } from './shell/address-resolver.ts'
 import { type Endpoint, isLoopback } from './shell/addresses.ts'
 import { checkExposure, checkOptions, checkSecrets, checkState } from './shell/check-options.ts'
 import { ShellCounters } from './shell/counters.ts'
+import { listenIp, resolveName } from './shell/dns.ts'
 import { findDuplicate } from './shell/duplicate-check.ts'
+import { Narrator } from './shell/event-log.ts'
 import { Envelope, SEAL_BYTES } from './shell/keyring.ts'
 import { LagMeter } from './shell/lag-meter.ts'
 import { collectUnderlay } from './shell/metrics.ts'
-import { listenIp, resolveName } from './shell/dns.ts'
-import { Narrator } from './shell/event-log.ts'
 import { bindSockets, type Sockets } from './shell/sockets.ts'
 import { type SavedState, StateFile } from './shell/state-file.ts'
 import { DATAGRAM_BYTES_MAX, Transport } from './shell/transport.ts'
-import { Whereabouts } from './shell/address-resolver.ts'
 
 /** Beyond the time that leaving takes. */
 const DEPARTURE_GRACE_MS = 500

@@ -3,8 +3,8 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EVENTS } from '../catalogue.ts'
-import { RateBound, SinkCounts } from './metrics.ts'
 import { EventFilter } from './filter.ts'
+import { RateBound, SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /** Writes every event that fits to the log, where `EventLog` writes a few of each type. */

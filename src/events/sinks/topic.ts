@@ -3,8 +3,8 @@ import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
-import { RateBound, SinkCounts } from './metrics.ts'
 import { EventFilter } from './filter.ts'
+import { RateBound, SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /**

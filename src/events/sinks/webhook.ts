@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
+import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
-import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/io/http-client.ts'
-import { SinkCounts } from './metrics.ts'
 import { EventFilter } from './filter.ts'
+import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 const DEADLINE_MS = 10_000

@@ -1,5 +1,5 @@
-import { ByTenant } from '../../base/fair-queue.ts'
 import type { Clock } from '../../base/clock.ts'
+import { ByTenant } from '../../base/fair-queue.ts'
 
 /** Entries that are asked for in one round: a few milliseconds of reading and sending. */
 const ROUND_ENTRIES = 128

@@ -3,9 +3,9 @@ import type { Logger } from '../../base/logging.ts'
 import type { RangeClient } from '../../kv/client/client.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
+import type { Answer, Command, Query, Response } from '../store/command.ts'
 import { PageRounds } from './read-scheduler.ts'
 import type { FeedWatches, WatchingFeed } from './remote/watch-client.ts'
-import type { Answer, Command, Query, Response } from '../store/command.ts'
 
 export type InboxRanges = RangeClient<Command, Response, Query, Answer>
 

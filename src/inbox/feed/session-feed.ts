@@ -9,13 +9,13 @@ import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, Owner } from '../contract.ts'
 import { conflict } from '../errors.ts'
-import type { FeedHost } from './scheduler.ts'
 import { HeldQos0 } from '../held-qos0.ts'
-import type { News } from './remote/codec.ts'
-import type { WatchingFeed } from './remote/watch-client.ts'
 import type { Answer, Response, TrimCommand } from '../store/command.ts'
 import { decodeEntry, packetIdOf, passingEntry, RELEASED_VALUE, SEQUENCES_MAX } from '../store/queue-entry-codec.ts'
 import { lookaheadOf } from '../store/session.ts'
+import type { News } from './remote/codec.ts'
+import type { WatchingFeed } from './remote/watch-client.ts'
+import type { FeedHost } from './scheduler.ts'
 
 export type Grown = Extract<News, { type: 'grown' }>
 

@@ -5,9 +5,9 @@ import { within } from '../../kv/engine/bytes.ts'
 import { type Answer, type Ask, NodeHolder } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed/scheduler.ts'
-import { arrange, rangeOf } from './range-cover.ts'
-import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
 import { type OwnerHere, Owners } from './attached-sessions.ts'
+import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
+import { arrange, rangeOf } from './range-cover.ts'
 
 export interface FrontLeasesOptions {
   /** Host id of this node. */

@@ -2,8 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxRanges } from '../feed/scheduler.ts'
 import type { Incarnations, LeasePorts } from './contract.ts'
-import { FrontLeases } from './lease-holder.ts'
 import { RangeLeaders } from './lease-grantor.ts'
+import { FrontLeases } from './lease-holder.ts'
 
 export interface NodeLeasesOptions {
   /** Host id of this node. */

@@ -1,8 +1,8 @@
 /** Repetitions of numbered publishes: QoS 2 of persistent publishers, and wills. */
 import type { Dedup } from '../contract.ts'
-import type { Box, Draft } from './transaction.ts'
 import { decodeMarks, encodeMarks, type Marks, type Tally } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'
+import type { Box, Draft } from './transaction.ts'
 
 /** Numbers kept of a publisher that tells no floor. */
 const SEEN_MAX = 1_024

@@ -1,10 +1,10 @@
 import type { Response } from './command.ts'
-import type { Draft } from './transaction.ts'
-import { closeMember } from './group.ts'
-import { setSweeping } from './timer-head.ts'
 import { allNodes, isChanging, writeNode } from './fencing.ts'
-import { letGo } from './session.ts'
+import { closeMember } from './group.ts'
 import { walk } from './scan.ts'
+import { letGo } from './session.ts'
+import { setSweeping } from './timer-head.ts'
+import type { Draft } from './transaction.ts'
 
 /** Inboxes that one command looks at. */
 const SWEEP_SLICE = 256

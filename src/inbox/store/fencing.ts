@@ -11,10 +11,10 @@
 import type { Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { NodeCommand, Response } from './command.ts'
-import type { Draft } from './transaction.ts'
-import { setSweeping } from './timer-head.ts'
 import { open as openRecord } from './records.ts'
 import { after, nodeKey, nodesStart, textOf } from './schema.ts'
+import { setSweeping } from './timer-head.ts'
+import type { Draft } from './transaction.ts'
 import { Writer } from './wire.ts'
 
 export interface NodeRecord {

@@ -1,5 +1,5 @@
 /** Which member of a shared group gets an entry: see `group.ts`. */
-import type { Box, Draft } from './transaction.ts'
+
 import {
   ASSIGN_MAX,
   assignedTo,
@@ -15,6 +15,7 @@ import { dissolveLine, place, serveLines } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import type { Tally } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
+import type { Box, Draft } from './transaction.ts'
 
 /** Called after an insert. */
 export function assign(draft: Draft, box: Box, tally: Tally): void {

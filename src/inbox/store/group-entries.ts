@@ -1,11 +1,11 @@
 /** Entries of a shared group's queue, and the members that have them: see `group.ts`. */
 import type { FeedEntry } from '../contract.ts'
-import type { Box, Draft } from './transaction.ts'
+import type { Group, GroupMember } from './group-record.ts'
 import { removeEntry } from './queue-entries.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
-import type { Group, GroupMember } from './group-record.ts'
 import type { Tally } from './records.ts'
 import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
+import type { Box, Draft } from './transaction.ts'
 import { Reading } from './wire.ts'
 
 /** Entries that one command assigns: bounds an entry of the log. The next trim goes on. */

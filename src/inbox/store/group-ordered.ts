@@ -3,8 +3,7 @@
  * another member, and nothing of a publisher overtakes. Entries come to their members in the order of the queue: what was given
  * back first, then what is above the window.
  */
-import type { Draft } from './transaction.ts'
-import { removeEntry } from './queue-entries.ts'
+
 import {
   ASSIGN_MAX,
   give,
@@ -17,8 +16,10 @@ import {
   roomOf,
 } from './group-entries.ts'
 import type { Group, GroupMember } from './group-record.ts'
+import { removeEntry } from './queue-entries.ts'
 import { rendezvous } from './rendezvous.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
+import type { Draft } from './transaction.ts'
 
 /** After an insert, or where members have changed: each entry goes to its publisher's member, or into that one's line. */
 export function place(draft: Draft, opened: Opened, online: readonly GroupMember[]): void {

@@ -13,17 +13,17 @@
  */
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
-import type { Draft } from './transaction.ts'
-import { releaseEntry, removeEntry } from './queue-entries.ts'
-import { decodeEntry, isReleased } from './queue-entry-codec.ts'
+import { admit } from './fencing.ts'
 import { assignAll, giveBack } from './group-assign.ts'
 import { type Assigned, assignedKey, assignedTo, forMember, type Opened, onlineMembers } from './group-entries.ts'
 import { moveLines } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
-import { admit } from './fencing.ts'
+import { releaseEntry, removeEntry } from './queue-entries.ts'
+import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newTally, toTallyLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
+import type { Draft } from './transaction.ts'
 import { Writer } from './wire.ts'
 
 const AWAY = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }

@@ -1,7 +1,7 @@
 /** QoS 2 publishes of a session's own client: a packet id is bound to a publish number until PUBREL. */
 import type { Command, Response } from './command.ts'
-import type { Draft } from './transaction.ts'
 import type { Numbers } from './records.ts'
+import type { Draft } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /** A publish that failed keeps its number for so many later ones: its client sends again first what it has not heard of. */

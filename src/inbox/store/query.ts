@@ -15,6 +15,7 @@ import {
   sessionEndMs,
   type Tally,
 } from './records.ts'
+import { walk } from './scan.ts'
 import {
   after,
   isGroupStart,
@@ -31,7 +32,6 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
-import { walk } from './scan.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): Answer {
   switch (request.type) {

@@ -1,7 +1,8 @@
 /** Single entries of a queue, and what the tally says of them. */
-import type { Box, Draft } from './transaction.ts'
+
 import { isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
 import type { Tally } from './records.ts'
+import type { Box, Draft } from './transaction.ts'
 
 /** Takes one entry away; false where it is not there. */
 export function removeEntry(draft: Draft, box: Box, tally: Tally, sequence: number): boolean {

@@ -7,13 +7,13 @@
 
 import type { Command, InsertCommand, Response, TrimCommand } from './command.ts'
 import { isRepeated, remember } from './dedup.ts'
-import type { Box, Draft } from './transaction.ts'
-import { addTo, releaseEntry, removeEntry } from './queue-entries.ts'
-import { packetIdOf } from './queue-entry-codec.ts'
 import { assign } from './group-assign.ts'
 import { dropReturned } from './group-entries.ts'
 import { cutLine, shortenLine } from './group-ordered.ts'
+import { addTo, releaseEntry, removeEntry } from './queue-entries.ts'
+import { packetIdOf } from './queue-entry-codec.ts'
 import type { Tally } from './records.ts'
+import type { Box, Draft } from './transaction.ts'
 
 /** Entries that give way for one, at most, unless it needs their bytes: bounds an entry of the log. */
 const DROPS_MAX = 1_024

@@ -9,11 +9,11 @@ import type {
   EndedEffect,
   Response,
 } from './command.ts'
-import type { Box, Draft } from './transaction.ts'
 import { admit, isFenced } from './fencing.ts'
 import { decodeSubscription, newTally, type Session, sessionEndMs, toTallyLimits } from './records.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
+import type { Box, Draft } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /** Assumed of an owner until its first trim tells what it needs. */

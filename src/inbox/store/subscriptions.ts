@@ -1,9 +1,9 @@
 /** A session's filter list: the truth that its routes are derived from. */
 import type { SubscribeOutcome } from '../contract.ts'
 import type { Command, Response } from './command.ts'
-import type { Draft } from './transaction.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { PART_FILTER, partStart, textKey } from './schema.ts'
+import type { Draft } from './transaction.ts'
 
 export function subscribe(draft: Draft, command: Extract<Command, { type: 'subscribe' }>): Response {
   const box = draft.box(command.key)

@@ -1,5 +1,5 @@
-import type { Draft } from './transaction.ts'
 import { timerHeadKey } from './schema.ts'
+import type { Draft } from './transaction.ts'
 import { damaged, Reading, Writer } from './wire.ts'
 
 const NO_KEY = Buffer.alloc(0)

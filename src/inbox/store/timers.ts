@@ -11,11 +11,10 @@ import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { Command } from './command.ts'
-import type { Draft } from './transaction.ts'
-import { decodeGroup } from './group-record.ts'
-import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
 import { mergeNodes, note } from './fencing.ts'
+import { decodeGroup } from './group-record.ts'
 import { decodeSession, decodeWill, sessionEndMs } from './records.ts'
+import { walk } from './scan.ts'
 import {
   after,
   KIND_FIRING,
@@ -32,7 +31,8 @@ import {
   timersStart,
   withKind,
 } from './schema.ts'
-import { walk } from './scan.ts'
+import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
+import type { Draft } from './transaction.ts'
 import { asBuffer } from './wire.ts'
 
 /** Inboxes that one command adds to the index. */

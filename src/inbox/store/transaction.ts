@@ -3,8 +3,8 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
-import { EntryCache } from './queue-entry-codec.ts'
 import { decodeGroup, encodeGroup, type Group } from './group-record.ts'
+import { EntryCache } from './queue-entry-codec.ts'
 import {
   decodeNumbers,
   decodeSession,

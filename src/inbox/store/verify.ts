@@ -4,10 +4,9 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
-import { decodeEntry, isReleased } from './queue-entry-codec.ts'
-import { decodeGroup, type Group } from './group-record.ts'
-import { decodeHead } from './timer-head.ts'
 import { decodeNode } from './fencing.ts'
+import { decodeGroup, type Group } from './group-record.ts'
+import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import {
   decodeMarks,
   decodeNumbers,
@@ -49,6 +48,7 @@ import {
   timersStart,
   withKind,
 } from './schema.ts'
+import { decodeHead } from './timer-head.ts'
 import { asBuffer } from './wire.ts'
 
 /** Told of every subscription that is not pending: its route must be there. */

@@ -1,9 +1,9 @@
 import type { Message } from '../../base/message.ts'
 import type { WillEffect } from './command.ts'
-import type { Box, Draft } from './transaction.ts'
 import { decodeWill, encodeWill, NEVER_SECONDS, type Numbers, type StoredWill } from './records.ts'
 import { firingKey } from './schema.ts'
 import { arm, disarm } from './timers.ts'
+import type { Box, Draft } from './transaction.ts'
 
 /** What happened to the connection or the session that the will belongs to. */
 export type WillMoment =

@@ -1,10 +1,10 @@
-import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
+import { Survey } from './cluster-view.ts'
 import type { Balancer, BalancerName, Landscape, Proposal, RangeView } from './contract.ts'
 import { drainStep, leaderStep } from './leader-balancer.ts'
 import { concernOf, membershipStep, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
+import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
-import { Survey } from './cluster-view.ts'
 
 /**
  * All that the rules ask for now, in order of precedence: at most one proposal for a range. With `self` set, those that

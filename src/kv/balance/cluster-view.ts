@@ -1,7 +1,7 @@
 import type { Landscape, RangeView, StoreView } from './contract.ts'
 import { chooseVoters, type Goal } from './placement.ts'
-import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 import { Copies, holds, oddAtMost, storesOf, Tally } from './replica-counts.ts'
+import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 
 /**
  * One look at a landscape under rules: who is expected to stay, where each range is heading, and what each store will

@@ -1,9 +1,9 @@
-import type { Landscape, RangeView } from './contract.ts'
-import { isMajority, waitsFor } from './replica-balancer.ts'
-import type { Rules } from './rules.ts'
 import { Survey } from './cluster-view.ts'
-import { holds, storesOf } from './replica-counts.ts'
+import type { Landscape, RangeView } from './contract.ts'
 import { counted } from './format.ts'
+import { isMajority, waitsFor } from './replica-balancer.ts'
+import { holds, storesOf } from './replica-counts.ts'
+import type { Rules } from './rules.ts'
 
 export interface DecommissionPlan {
   store: string

@@ -1,9 +1,9 @@
 import { balance } from './balance.ts'
+import { Survey } from './cluster-view.ts'
 import type { Landscape, RangeView } from './contract.ts'
 import { concernOf, waitsFor } from './replica-balancer.ts'
-import type { Rules } from './rules.ts'
-import { Survey } from './cluster-view.ts'
 import { storesOf } from './replica-counts.ts'
+import type { Rules } from './rules.ts'
 
 /** One range for the operator: who leads, who lags, what is wished, and what is done next or waited for. */
 export function explain(landscape: Landscape, nowMs: number, rules: Rules, rangeId: string): string[] {

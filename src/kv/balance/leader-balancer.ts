@@ -1,7 +1,7 @@
-import type { RangeView } from './contract.ts'
-import type { Step } from './replica-balancer.ts'
-import { least } from './placement.ts'
 import type { Survey } from './cluster-view.ts'
+import type { RangeView } from './contract.ts'
+import { least } from './placement.ts'
+import type { Step } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 
 /** Takes leaders from a store that pauses, leaves or is full. */

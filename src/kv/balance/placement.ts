@@ -1,7 +1,7 @@
-import type { RangeView } from './contract.ts'
 import type { Survey } from './cluster-view.ts'
-import { holds, storesOf } from './replica-counts.ts'
+import type { RangeView } from './contract.ts'
 import { counted } from './format.ts'
+import { holds, storesOf } from './replica-counts.ts'
 
 /** The voters that a range is heading for. */
 export interface Goal {

@@ -1,7 +1,7 @@
-import type { Action, BalancerName, RangeView, ReplicaChange } from './contract.ts'
 import type { Survey } from './cluster-view.ts'
-import { holds, storesOf } from './replica-counts.ts'
+import type { Action, BalancerName, RangeView, ReplicaChange } from './contract.ts'
 import { counted, listed } from './format.ts'
+import { holds, storesOf } from './replica-counts.ts'
 
 /** The next thing to do to a range's replicas. */
 export interface Step {

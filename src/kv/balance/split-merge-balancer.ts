@@ -1,7 +1,7 @@
 import { compareBytes } from '../engine/bytes.ts'
+import type { Survey } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import type { Step } from './replica-balancer.ts'
-import type { Survey } from './cluster-view.ts'
 
 /** Cuts where a rule says that a range begins. */
 export function preSplitStep(survey: Survey, range: RangeView): Step | null {

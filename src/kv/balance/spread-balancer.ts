@@ -1,7 +1,7 @@
-import type { RangeView, ReplicaChange } from './contract.ts'
-import type { Step } from './replica-balancer.ts'
-import { crowding, least, leastCrowding } from './placement.ts'
 import type { Survey } from './cluster-view.ts'
+import type { RangeView, ReplicaChange } from './contract.ts'
+import { crowding, least, leastCrowding } from './placement.ts'
+import type { Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
 /** Voters of one range in as many zones as there are: moves one out of a zone that holds more than its share. */

@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
+import type { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
-import type { LOST } from '../range/client-sessions.ts'
 import type { Done, Received } from './client.ts'
 
 /** One command under way. */

@@ -1,6 +1,6 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
-import type { Landscape } from './range-cache.ts'
 import type { Call, Lane } from './proposal-stream.ts'
+import type { Landscape } from './range-cache.ts'
 
 /**
  * The lanes of a client: for each range one that takes new calls, and those that finish what a split or merge has moved.

@@ -1,7 +1,7 @@
 import type { BrokerError } from '../../base/errors.ts'
+import type { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
-import type { LOST } from '../range/client-sessions.ts'
 
 /**
  * How a client's batches reach the stores: a direct call in the same process, a stream to another one.

@@ -17,9 +17,9 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
-import { Forgotten } from './unknown-stores.ts'
 import type { RangeTiding, StoreTiding } from './store-report-codec.ts'
 import type { Tidings } from './store-reports.ts'
+import { Forgotten } from './unknown-stores.ts'
 
 export interface KeeperOptions {
   store: Store

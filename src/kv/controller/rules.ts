@@ -1,6 +1,6 @@
+import { MATCHING, ROLES } from '../../cluster/roles.ts'
 import { checkRules, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
-import { MATCHING, ROLES } from '../../cluster/roles.ts'
 
 /** Section of the settings in the `meta` range that are rules of balancers, each a text under the rule's name. */
 export const BALANCER_SECTION = 'balancer'

@@ -1,6 +1,6 @@
-import { Asks } from './pending-requests.ts'
 import type { Answer, AppliedReport, Ask } from './contract.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
+import { Asks } from './pending-requests.ts'
 
 /**
  * A match replica's side of match leases, for one range: whether its table may be matched against for QoS 1 and 2.

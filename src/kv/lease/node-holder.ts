@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
-import { Asks } from './pending-requests.ts'
 import type { Answer, Ask } from './contract.ts'
 import { grantMaxMs, type LeaseOptions, NODE_LEASE } from './options.ts'
+import { Asks } from './pending-requests.ts'
 import { ACTIVE_MS } from './takeover.ts'
 
 export type NodeState =

@@ -1,6 +1,6 @@
+import { Membership } from './conf-change.ts'
 import type { AppendMessage, HeartbeatMessage, SnapshotMessage } from './contract.ts'
 import { tellFloor } from './election.ts'
-import { Membership } from './conf-change.ts'
 import type { Replica } from './state.ts'
 
 /** Entries from the leader. The answer says what is on the disk, so it waits for it. */

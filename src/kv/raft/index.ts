@@ -1,6 +1,6 @@
+export { Membership } from './conf-change.ts'
 export type * from './contract.ts'
 export { entryBytes } from './log.ts'
-export { Membership } from './conf-change.ts'
 export { RaftNode } from './node.ts'
 export { NO_CONFIG, RAFT_LIMITS, type RaftLimits, type RaftOptions } from './options.ts'
 export { FrameWriter, type GroupMessage, readFrame } from './wire.ts'

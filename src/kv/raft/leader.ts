@@ -12,8 +12,8 @@ import type {
 import { entryBytes } from './log.ts'
 import { Idleness } from './quiesce.ts'
 import { ReadIndex } from './read-index.ts'
-import type { Replica } from './state.ts'
 import { Replication } from './replication.ts'
+import type { Replica } from './state.ts'
 import { Transfer } from './transfer.ts'
 
 const NO_BYTES = new Uint8Array(0)

@@ -1,10 +1,10 @@
+import { Membership } from './conf-change.ts'
 import type { HardState, ReplicaId, Role } from './contract.ts'
+import { Writes } from './disk-stall.ts'
 import { ElectionTimer } from './election-timer.ts'
 import { RaftLog } from './log.ts'
-import { Membership } from './conf-change.ts'
 import { checkedLimits, type RaftLimits, type RaftOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
-import { Writes } from './disk-stall.ts'
 
 /** What a replica holds in every role. Roles come and go on top of it; see {@link RaftNode}. */
 export class Replica {

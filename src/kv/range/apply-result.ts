@@ -1,9 +1,9 @@
 import type { BrokerError } from '../../base/errors.ts'
 import type { Write } from '../engine/engine.ts'
+import type { LOST, Streams } from './client-sessions.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeState } from './merge.ts'
 import type { AppliedState } from './schema.ts'
-import type { LOST, Streams } from './client-sessions.ts'
 
 /** What became of one run of an entry. */
 export interface RunOutcome<Response> {

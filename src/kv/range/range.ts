@@ -2,7 +2,10 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareBytes, within } from '../engine/bytes.ts'
 import type { Write } from '../engine/engine.ts'
+import type { Outcome } from './apply-result.ts'
 import { BoundedReader, writeWithin } from './boundary.ts'
+import { hashWrites, joinHashes } from './checksum.ts'
+import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './client-sessions.ts'
 import type { Coprocessor, RangeDescriptor, Reader, Replica } from './coprocessor.ts'
 import {
   type CommandsEntry,
@@ -14,12 +17,9 @@ import {
   type SplitEntry,
 } from './entry.ts'
 import { FrontReader } from './head-cached-reader.ts'
-import { hashWrites, joinHashes } from './checksum.ts'
 import { applyMerge, encodeMergeState, type MergeState, NO_MERGE } from './merge.ts'
-import type { Outcome } from './apply-result.ts'
 import { Overlay } from './pending-writes-reader.ts'
 import { type AppliedState, appliedKey, descriptorKey, encodeApplied, encodeDescriptor, mergeKey } from './schema.ts'
-import { type AnswerCodec, STREAM_LIMITS, type StreamLimits, Streams } from './client-sessions.ts'
 
 export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>

@@ -1,8 +1,8 @@
 import type { CommandBatch, QueryRequest } from '../client/transport.ts'
 import { FrameBytes, FrameCursor } from '../raft/frame-bytes.ts'
+import { type AnswerCodec, LOST } from '../range/client-sessions.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
-import { type AnswerCodec, LOST } from '../range/client-sessions.ts'
 
 /** How one service's commands, questions and answers become bytes. */
 export interface CallCodec<Command> {

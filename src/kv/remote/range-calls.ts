@@ -3,8 +3,8 @@ import type { HostId } from '../../base/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { FrameCursor } from '../raft/frame-bytes.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { AnswerCodec } from '../range/client-sessions.ts'
+import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { BYTES } from './bytes-codec.ts'
 import {
   type CallCodec,

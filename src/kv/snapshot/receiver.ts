@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { compareBytes, within } from '../engine/bytes.ts'
 import type { Batch, Bounds } from '../engine/engine.ts'
 import { afterPrefix, appliedKey, configKey, decodeApplied, decodeDescriptor, descriptorKey } from '../range/schema.ts'
+import { type Pair, Unpacker } from './chunker.ts'
 import type {
   Checksum,
   FamilyWrite,
@@ -13,7 +14,6 @@ import type {
   SnapshotMessage,
   SnapshotOffer,
 } from './contract.ts'
-import { type Pair, Unpacker } from './chunker.ts'
 import { emptyRange, isLast, isMarker, markerKey, recordsPrefix } from './schema.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 

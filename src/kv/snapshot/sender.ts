@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import type { Cursor } from '../engine/engine.ts'
+import { Packer, type Pair } from './chunker.ts'
 import type {
   Checksum,
   SnapshotCancel,
@@ -10,7 +11,6 @@ import type {
   SnapshotMessage,
   SnapshotOffer,
 } from './contract.ts'
-import { Packer, type Pair } from './chunker.ts'
 import { isLast } from './schema.ts'
 import type { TokenBucket } from './token-bucket.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'

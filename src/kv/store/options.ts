@@ -4,11 +4,11 @@ import type { ClientLimits } from '../client/routed-client.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
 import type { StreamLimits } from '../range/client-sessions.ts'
-import type { StoreLimits } from './limits.ts'
-import type { Packet } from './transport/packet.ts'
 import type { PressureLimits } from './health/admission.ts'
 import type { Beginning } from './lifecycle/bootstrap.ts'
+import type { StoreLimits } from './limits.ts'
 import type { WatchReplicas } from './replica-observer.ts'
+import type { Packet } from './transport/packet.ts'
 
 export interface StoreOptions {
   engine: Engine

@@ -4,23 +4,14 @@ import type { BatchAnswer, CommandBatch, QueryAnswer, QueryRequest, RangeTranspo
 import { overlaps, subtract, within } from '../engine/bytes.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { type Message, NO_CONFIG, type ReplicaId } from '../raft/index.ts'
+import type { RangeChild } from '../range/apply-result.ts'
 import { cutFor, engineReader } from '../range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
 import type { MergeCommitEntry } from '../range/entry.ts'
-import type { RangeChild } from '../range/apply-result.ts'
 import { type FrozenRange, Range } from '../range/range.ts'
 import { emptyRange, type FamilyWrite, FIRST_KEY, findMarker, LATE_KEY, type SnapshotOffer } from '../snapshot/index.ts'
-import { Group } from './replica/raft-group.ts'
-import { RangeHost } from './replica/replica.ts'
-import type { Hosted } from './replica/replica-handle.ts'
-import { NewcomerHost, newcomerRecord } from './replica/uninitialized-replica.ts'
-import { absorbedBy, isNeeded, isOutgrown } from './lifecycle/overlap.ts'
-import { whenPrefetched } from './replica/prefetch.ts'
 import { lackOfSpace } from './health/admission.ts'
-import { type Absorption, encodeGone, type Gone, LOSS_KEY, type NewcomerRecord } from './replica/raft-schema.ts'
-import { RangeLog } from './replica/range-log.ts'
-import type { ServiceContext } from './store-context.ts'
-import type { Admission } from './lifecycle/snapshots.ts'
+import { queryFailed } from './health/corruption.ts'
 import {
   type Beginning,
   beginRanges,
@@ -36,9 +27,18 @@ import {
   storedGone,
   storedMerge,
 } from './lifecycle/bootstrap.ts'
-import { queryFailed } from './health/corruption.ts'
-import { watched } from './replica-observer.ts'
+import { absorbedBy, isNeeded, isOutgrown } from './lifecycle/overlap.ts'
 import { forgetting, receiverOf } from './lifecycle/replica-lifecycle.ts'
+import type { Admission } from './lifecycle/snapshots.ts'
+import { whenPrefetched } from './replica/prefetch.ts'
+import { Group } from './replica/raft-group.ts'
+import { type Absorption, encodeGone, type Gone, LOSS_KEY, type NewcomerRecord } from './replica/raft-schema.ts'
+import { RangeLog } from './replica/range-log.ts'
+import { RangeHost } from './replica/replica.ts'
+import type { Hosted } from './replica/replica-handle.ts'
+import { NewcomerHost, newcomerRecord } from './replica/uninitialized-replica.ts'
+import { watched } from './replica-observer.ts'
+import type { ServiceContext } from './store-context.ts'
 
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}

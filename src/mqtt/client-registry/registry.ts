@@ -1,6 +1,6 @@
 import { Holder, type HolderOptions } from './claimant.ts'
-import type { ClientMessage } from './message.ts'
 import { Owner, type OwnerOptions } from './directory.ts'
+import type { ClientMessage } from './message.ts'
 
 export interface RegistryOptions extends HolderOptions, OwnerOptions {}
 

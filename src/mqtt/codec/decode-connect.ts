@@ -9,13 +9,13 @@
 import type { QoS } from '../../base/message.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import { ByteReader } from './byte-reader.ts'
+import { finish, refusal, refusalOf } from './decode-error.ts'
 import { isMinimalLength } from './frame.ts'
 import type { Connack, Connect, ConnectProperties, DecodeError, Will, WillProperties } from './packet.ts'
 import { BRIDGE_BIT, PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties, WILL } from './properties.ts'
 import { stripProperties } from './property-bytes.ts'
 import { isReasonAllowed, REASON, reasonName, reasonOfReturnCode } from './reason.ts'
-import { finish, refusal, refusalOf } from './decode-error.ts'
 import { readVarint, varintSize } from './varint.ts'
 
 const RESERVED_FLAG = 0x01

@@ -6,11 +6,11 @@
 import type { QoS } from '../../base/message.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import type { ByteReader } from './byte-reader.ts'
+import { finish } from './decode-error.ts'
 import type { DecodeError, Suback, Subscribe, Subscription, Unsuback, Unsubscribe } from './packet.ts'
 import { PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
-import { finish } from './decode-error.ts'
 
 /** Filters in one packet: what a turn can decode. The specification sets no limit. */
 const FILTERS_MAX = 16_384

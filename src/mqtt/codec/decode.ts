@@ -10,6 +10,7 @@ import type { QoS } from '../../base/message.ts'
 import { AckView, parseAck } from './ack.ts'
 import { ByteReader } from './byte-reader.ts'
 import { decodeConnack, decodeConnect } from './decode-connect.ts'
+import { finish, refusal, refusalOf } from './decode-error.ts'
 import { decodeSuback, decodeSubscribe, decodeUnsuback, decodeUnsubscribe } from './decode-subscribe.ts'
 import { isMinimalLength } from './frame.ts'
 import type { Ack, Auth, AuthProperties, DecodeError, Disconnect, Packet, Ping, Publish } from './packet.ts'
@@ -17,7 +18,6 @@ import { type Direction, PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { checkTopicName, PublishView, parsePublish } from './publish.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
-import { finish, refusal, refusalOf } from './decode-error.ts'
 
 const CLIENT_ONLY = bits(PACKET.CONNECT, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE, PACKET.PINGREQ)
 const SERVER_ONLY = bits(PACKET.CONNACK, PACKET.SUBACK, PACKET.UNSUBACK, PACKET.PINGRESP)

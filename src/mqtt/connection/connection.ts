@@ -6,7 +6,8 @@
  */
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
-import { NO_QUOTAS, type Permissions, type TenantSettings, type TenantUse } from '../../plugin/index.ts'
+import type { Permissions, TenantSettings } from '../../plugin/index.ts'
+import { NO_QUOTAS, type TenantUse } from '../../tenant/index.ts'
 import {
   ACK_BYTES_MAX,
   AckView,
@@ -26,22 +27,22 @@ import {
   writeAck,
   writePingresp,
 } from '../codec/index.ts'
+import { Intake } from '../inbound/inbound.ts'
 import type { ConnectionInfo, Transport } from '../listener/index.ts'
+import { passOn } from '../outbound/shared-redelivery.ts'
 import type { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { DropReason, Outbound } from '../session/outbound.ts'
 import { Session } from '../session/session.ts'
-import { Control } from './session-driver.ts'
-import type { FrontEnd } from './context.ts'
-import { hadDisconnected } from './unread-disconnect.ts'
-import { Intake } from '../inbound/inbound.ts'
-import { Output } from './write-buffer.ts'
-import { Pace } from './rate-limiter.ts'
-import { PacedSink } from './throttled-writer.ts'
-import { passOn } from '../outbound/shared-redelivery.ts'
-import type { Subscribed } from '../subscriptions/subscriptions.ts'
-import type { Traffic } from './traffic-counters.ts'
 import { withdraw } from '../subscriptions/acl-revocation.ts'
+import type { Subscribed } from '../subscriptions/subscriptions.ts'
+import type { FrontEnd } from './context.ts'
+import { Pace } from './rate-limiter.ts'
+import { Control } from './session-driver.ts'
+import { PacedSink } from './throttled-writer.ts'
+import type { Traffic } from './traffic-counters.ts'
+import { hadDisconnected } from './unread-disconnect.ts'
+import { Output } from './write-buffer.ts'
 
 /** Packets between two looks at the clock. */
 const PACKETS_PER_LOOK = 64

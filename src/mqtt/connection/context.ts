@@ -1,30 +1,26 @@
+import type { AuthGate, FlapGuard } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Dist } from '../../dist/index.ts'
+import type { EventBus } from '../../events/index.ts'
 import type { Inbox } from '../../inbox/index.ts'
-import type {
-  AuthGate,
-  BalancerPlugin,
-  EventBus,
-  FlapGuard,
-  SettingsSource,
-  UserPropertiesPlugin,
-} from '../../plugin/index.ts'
+import type { BalancerPlugin, UserPropertiesPlugin } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import type { ClusterClients } from '../client-registry/index.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import type { Router } from '../routing/router.ts'
-import type { AttachRefusal } from './attach.ts'
-import type { Control } from './session-driver.ts'
-import type { Counters } from './counters.ts'
-import type { FlushQueue } from './flush-queue.ts'
-import type { Leftovers } from './deferred-clean-start.ts'
-import type { Registry } from './local-clients.ts'
 import type { SessionRoutes } from '../subscriptions/session-routes.ts'
-import type { TenantTraffic } from './tenant-metrics.ts'
+import type { AttachRefusal } from './attach.ts'
+import type { Counters } from './counters.ts'
+import type { Leftovers } from './deferred-clean-start.ts'
+import type { FlushQueue } from './flush-queue.ts'
+import type { Registry } from './local-clients.ts'
 import type { Turn } from './read-scheduler.ts'
+import type { Control } from './session-driver.ts'
+import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** What all connections of a node share. */
 export interface FrontEnd {

@@ -1,4 +1,4 @@
-import type { EventDetail } from '../../plugin/index.ts'
+import type { EventDetail } from '../../events/index.ts'
 import { REASON } from '../codec/index.ts'
 
 type Refused = EventDetail<'client.refused'>['reason']

@@ -1,5 +1,7 @@
+import { splitUserName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { type EventDetail, failureWord, type Identity, splitUserName } from '../../plugin/index.ts'
+import { type EventDetail, failureWord } from '../../events/index.ts'
+import type { Identity } from '../../plugin/index.ts'
 import { type ProtocolVersion, REASON, reasonName } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'

@@ -2,12 +2,12 @@ import type { TenantId } from '../../base/ids.ts'
 import { FirstTexts, isBehind } from '../../base/top-k.ts'
 import { REASON } from '../codec/index.ts'
 import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'
-import { type Busy, type BusyQuery, findBusy } from './top-clients.ts'
-import type { Connection } from './connection.ts'
-import type { Control } from './session-driver.ts'
-import type { FrontEnd } from './context.ts'
-import type { Subscribed } from '../subscriptions/subscriptions.ts'
 import { withdrawSince } from '../subscriptions/acl-revocation.ts'
+import type { Subscribed } from '../subscriptions/subscriptions.ts'
+import type { Connection } from './connection.ts'
+import type { FrontEnd } from './context.ts'
+import type { Control } from './session-driver.ts'
+import { type Busy, type BusyQuery, findBusy } from './top-clients.ts'
 
 /** A session whose client is connected here, as operators see it. */
 export interface OpenSession {

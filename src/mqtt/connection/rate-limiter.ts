@@ -1,7 +1,7 @@
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
-import { Allowance } from './token-bucket.ts'
 import type { Connection } from './connection.ts'
+import { Allowance } from './token-bucket.ts'
 
 type PaceSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 

@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { InboxSubscription, Owner } from '../../inbox/index.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, SubscribeDecision } from '../../plugin/index.ts'
+import type { ClaimedConnection } from '../client-registry/index.ts'
 import {
   type Connect,
   type DecodeError,
@@ -13,27 +14,26 @@ import {
   REASON,
   type Subscribe,
 } from '../codec/index.ts'
+import { NumberedPublishes } from '../inbound/qos2-inbound.ts'
+import { refusalStore } from '../inbound/refusal-store.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
-import type { ClaimedConnection } from '../client-registry/index.ts'
+import { RetainedStream } from '../outbound/retained-stream.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import type { Attachment, Effect, FilterOutcome, Input } from '../session/effects.ts'
 import { Outbound } from '../session/outbound.ts'
 import { failureReason, isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import { withdrawSince } from '../subscriptions/acl-revocation.ts'
+import { PersistentSubscriptions } from '../subscriptions/persistent-subscriptions.ts'
+import type { Subscriptions } from '../subscriptions/subscriptions.ts'
+import { TransientSubscriptions } from '../subscriptions/transient-subscriptions.ts'
 import { attach } from './attach.ts'
 import { judgeTenant, toAuthRequest } from './auth-request.ts'
 import type { Connection } from './connection.ts'
-import { detach } from './detach.ts'
 import type { FrontEnd } from './context.ts'
-import { NumberedPublishes } from '../inbound/qos2-inbound.ts'
-import { PersistentSubscriptions } from '../subscriptions/persistent-subscriptions.ts'
-import { refusalStore } from '../inbound/refusal-store.ts'
-import type { Registered } from './local-clients.ts'
+import { detach } from './detach.ts'
 import { Reports } from './events.ts'
-import { RetainedStream } from '../outbound/retained-stream.ts'
-import type { Subscriptions } from '../subscriptions/subscriptions.ts'
+import type { Registered } from './local-clients.ts'
 import { connectInTurn, subscribeInTurn, unsubscribeInTurn } from './tenant-admission.ts'
-import { TransientSubscriptions } from '../subscriptions/transient-subscriptions.ts'
-import { withdrawSince } from '../subscriptions/acl-revocation.ts'
 
 /** How long an older connection may take to settle its publishes before a newer one goes on. */
 const SETTLE_MS = 1000

@@ -1,10 +1,10 @@
 /** What a client asks for more often than its tenant may waits for its turn, and is refused where that takes too long. */
-import type { Rate } from '../../plugin/index.ts'
+import type { Rate } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
-import type { Connection } from './connection.ts'
-import type { Subscriptions } from '../subscriptions/subscriptions.ts'
 import { forgetWithdrawn } from '../subscriptions/acl-revocation.ts'
+import type { Subscriptions } from '../subscriptions/subscriptions.ts'
+import type { Connection } from './connection.ts'
 
 /** Longest wait for a rate. It slows a client that comes again as soon as it is refused, too. */
 const WAIT_MS = 1_000

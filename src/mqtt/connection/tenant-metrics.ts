@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from '../../base/metrics.ts'
-import { OTHER_TENANTS } from '../../plugin/index.ts'
+import { OTHER_TENANTS } from '../../events/index.ts'
 import { ANSWER_BOUNDS, Traffic } from './traffic-counters.ts'
 
 /** Tenants read at a time: about 0.1 ms. */

@@ -2,8 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import { hashBytes } from '../../base/fnv.ts'
 import type { Message } from '../../base/message.ts'
 import type { Owner } from '../../inbox/index.ts'
-import { PACKET } from '../codec/index.ts'
 import { hashKey } from '../client-registry/hash.ts'
+import { PACKET } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 
 /** A publish on its way. */

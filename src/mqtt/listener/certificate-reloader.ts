@@ -1,7 +1,7 @@
+import { warnAboutFileMounts } from '../../auth/file-mount.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { warnAboutFileMounts } from '../../auth/file-mount.ts'
 import { type Credentials, loadCredentials, type PemFiles, stampOf } from './certificates.ts'
 import type { CertificateCounters } from './contract.ts'
 

@@ -14,13 +14,13 @@ import type {
   StageContext,
   Transport,
 } from './contract.ts'
-import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
 import { HandleTransport } from './handle-transport.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
-import type { Port } from './tls-offload/messages.ts'
-import type { Offload } from './tls-offload/offload.ts'
+import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
+import type { Port } from './tls-offload/messages.ts'
+import type { Offload } from './tls-offload/offload.ts'
 import { clearUnixPath } from './unix-path.ts'
 
 /** The kernel asks a silent peer whether it is still there: a client without keep-alive may have gone for ever. */

@@ -4,11 +4,11 @@ import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
-import type { Rate } from '../../plugin/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
+import type { Rate } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
-import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { Connection } from '../connection/connection.ts'
+import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 
 /** A page: small enough that reading it holds nobody up. */
 const PAGE_MESSAGES = 256

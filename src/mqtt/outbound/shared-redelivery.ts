@@ -1,6 +1,6 @@
 import { remainingExpirySeconds } from '../../base/message.ts'
-import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
 import type { Connection } from '../connection/connection.ts'
+import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
 
 /** A node that is cut off knows nobody to pass anything on to: it tries again, for the message was acknowledged. */
 const AGAIN_MS = 1_000

@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
-import type { TenantSettings, TenantUse } from '../../plugin/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import type { TenantUse } from '../../tenant/index.ts'
 
 /** Why a message of so many bytes may not go to all queues and groups that match; null where it may. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {

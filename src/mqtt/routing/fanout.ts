@@ -1,6 +1,6 @@
 import type { SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
-import type { Rate } from '../../plugin/index.ts'
+import type { Rate } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'

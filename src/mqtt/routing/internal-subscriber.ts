@@ -1,7 +1,7 @@
 import type { Message } from '../../base/message.ts'
 import { FlushQueue } from '../connection/flush-queue.ts'
-import { Output } from '../connection/write-buffer.ts'
 import { Traffic } from '../connection/traffic-counters.ts'
+import { Output } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 

@@ -2,7 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import type { Dist, RouteChange, SubscriptionOptions } from '../../dist/index.ts'
-import { NO_QUOTAS, type QuotaBook, type Rate } from '../../plugin/index.ts'
+import { NO_QUOTAS, type QuotaBook, type Rate } from '../../tenant/index.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**

@@ -1,7 +1,8 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { type EventBus, failureWord, type QuotaBook, type SettingsSource } from '../../plugin/index.ts'
+import { type EventBus, failureWord } from '../../events/index.ts'
 import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
+import type { QuotaBook, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../connection/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 

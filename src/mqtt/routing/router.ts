@@ -14,29 +14,25 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedPlugin, Route, TopicEntry } from '../../dist/index.ts'
+import { type EventBus, failureWord, type ReservedTopics } from '../../events/index.ts'
 import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
-import {
-  type EventBus,
-  failureWord,
-  type ReservedTopics,
-  type SettingsSource,
-  type SubBrokerGate,
-} from '../../plugin/index.ts'
+import type { SubBrokerGate } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../connection/tenant-metrics.ts'
 import type { Unfinished } from '../session/shared-inflight.ts'
-import { Backlog } from './tenant-backpressure.ts'
 import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
-import { GroupDelivery } from './shared-delivery.ts'
 import type { LocalTable } from './local-table.ts'
-import type { DeliveryReceipts, OtherNodes } from './remote-route.ts'
 import { Publication } from './publication.ts'
-import { Retainer } from './retainer.ts'
-import { TopicCache, type TopicSlot } from './topic-cache.ts'
 import { type Published, type Source, Waiter } from './publish-completion.ts'
+import type { DeliveryReceipts, OtherNodes } from './remote-route.ts'
+import { Retainer } from './retainer.ts'
+import { GroupDelivery } from './shared-delivery.ts'
+import { Backlog } from './tenant-backpressure.ts'
+import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 const late = new Publication()
 

@@ -1,8 +1,8 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
-import type { Output } from '../connection/write-buffer.ts'
 import type { Traffic } from '../connection/traffic-counters.ts'
+import type { Output } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 
 /** What routing sees of a connection with transient subscriptions. */

@@ -8,7 +8,7 @@
 import { hashBytes } from '../../base/fnv.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { TopicEntry } from '../../dist/index.ts'
-import type { ReservedTopics } from '../../plugin/index.ts'
+import type { ReservedTopics } from '../../events/index.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 
 /** Slots: a power of two. With topics of 256 bytes at most some 20 MB. */

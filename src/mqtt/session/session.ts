@@ -11,9 +11,9 @@ import {
 } from '../codec/index.ts'
 import type { Attachment, Effect, FilterOutcome, Initiator, Input, Refusal } from './effects.ts'
 import { type Agreement, allowedExpiry, connack, keepAliveTimeoutMs, negotiate } from './negotiate.ts'
+import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './reason-strings.ts'
 import { subackReason } from './refusals.ts'
 import { getsRetained, judgeSubscribe } from './subscriptions.ts'
-import { boundedReason, connackReason, disconnectReason, isSendable, isSendableData } from './reason-strings.ts'
 
 /** What the node grants every session; its tenant may grant less. */
 export interface SessionLimits {

@@ -4,9 +4,9 @@ import { isShared } from '../../base/topic.ts'
 import type { Feed, FeedEntry, InboxKey } from '../../inbox/index.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
-import { isTemporaryReason } from '../session/refusals.ts'
 import type { Connection } from '../connection/connection.ts'
 import type { FrontEnd } from '../connection/context.ts'
+import { isTemporaryReason } from '../session/refusals.ts'
 import type { Subscribed } from './subscriptions.ts'
 
 /** Connections that are looked at in one go: about 1 ms. */

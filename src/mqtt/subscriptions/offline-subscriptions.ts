@@ -1,5 +1,5 @@
 import { type Inbox, type InboxHead, NO_CONNECTION, type Owner } from '../../inbox/index.ts'
-import type { QuotaBook, SettingsSource } from '../../plugin/index.ts'
+import type { QuotaBook, SettingsSource } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import { failureReason } from '../session/refusals.ts'
 import { judgeWish, type SubscribeWish } from '../session/subscriptions.ts'

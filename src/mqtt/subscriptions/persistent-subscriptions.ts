@@ -3,14 +3,14 @@ import { isShared, parseSharedFilter } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, Owner } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { Connection } from '../connection/connection.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
-import type { Connection } from '../connection/connection.ts'
+import { withoutDenied } from './acl-revocation.ts'
 import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
-import { withoutDenied } from './acl-revocation.ts'
 
 /** Most entries that a feed may have under way: see `FeedEntry.packetId`. */
 const FEED_CREDIT_MAX = 32_766

@@ -12,7 +12,8 @@ import {
   type InboxSubscription,
   type Owner,
 } from '../../inbox/index.ts'
-import type { SettingsSource, TenantSettings } from '../../plugin/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import { queueLimitsOf } from '../connection/queue-limits.ts'
 
 export interface SessionRoutesParts {

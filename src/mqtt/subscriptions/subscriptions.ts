@@ -1,6 +1,6 @@
 import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { TenantUse } from '../../plugin/index.ts'
+import type { TenantUse } from '../../tenant/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 
 export interface Subscribed {

@@ -2,10 +2,10 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from '../../base/logging.ts'
+import { identityOf } from '../../cluster/member-metadata.ts'
 import { isAddress } from '../../cluster/underlay/core/member.ts'
 import type { Address, UnderlayPort } from '../../cluster/underlay/index.ts'
 import { endpointOf } from '../../cluster/underlay/shell/addresses.ts'
-import { identityOf } from '../../cluster/member-metadata.ts'
 
 /** Another node, as it was last seen alive. */
 export interface KnownNode {

@@ -14,8 +14,8 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import { isLocked, tryLock } from './file-lock.ts'
 import { folderError } from './errors.ts'
+import { isLocked, tryLock } from './file-lock.ts'
 import { pidNamespace, processMark } from './process-start-time.ts'
 
 /** The process that holds a data folder, as its pid file tells. */

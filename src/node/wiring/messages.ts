@@ -1,14 +1,15 @@
-import type { ApiRoute } from '../../api/index.ts'
-import type { Clock } from '../../base/clock.ts'
-import { type MqttParts, Retainer } from '../../mqtt/index.ts'
-import type { EventBus, SettingsSource } from '../../plugin/index.ts'
-import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
+import { messageBodyBytes } from '../../admin/messages/dto.ts'
 import { Publisher } from '../../admin/messages/publisher.ts'
 import { publishForOthers, Relay, type RelayParts, withClients } from '../../admin/messages/relay.ts'
 import { Retained } from '../../admin/messages/retained.ts'
-import { retainedRoutes } from '../../api/v1/retained.ts'
+import type { ApiRoute } from '../../api/index.ts'
 import { publishRoutes } from '../../api/v1/messages.ts'
-import { messageBodyBytes } from '../../admin/messages/dto.ts'
+import { retainedRoutes } from '../../api/v1/retained.ts'
+import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { EventBus } from '../../events/index.ts'
+import { type MqttParts, Retainer } from '../../mqtt/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface MessagesParts {
   services: Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'>

@@ -1,11 +1,11 @@
+import { Rebalance, type RebalanceSettings } from '../../admin/rebalance/rebalance.ts'
 import type { ApiRoute } from '../../api/index.ts'
+import { rebalanceRoutes } from '../../api/v1/rebalance.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Health } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MqttServer } from '../../mqtt/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
-import { Rebalance, type RebalanceSettings } from '../../admin/rebalance/rebalance.ts'
-import { rebalanceRoutes } from '../../api/v1/rebalance.ts'
 
 export interface RebalanceParts {
   cluster: ClusterNode

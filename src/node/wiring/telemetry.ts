@@ -1,16 +1,17 @@
-import { EventLoopDelay, MetricReader } from '../../api/index.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Health } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { EventBus } from '../../plugin/index.ts'
-import type { ClusterNode } from '../cluster-node.ts'
 import type { Config } from '../../config/index.ts'
+import type { EventBus } from '../../events/index.ts'
+import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
+import { InfluxPush } from '../../telemetry/influx.ts'
+import { MetricReader } from '../../telemetry/metric-reader.ts'
+import { figuresOf } from '../../telemetry/node-stats.ts'
+import { SysPublisher } from '../../telemetry/sys-publisher.ts'
+import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
 import type { Services } from '../services.ts'
-import { figuresOf } from '../../telemetry/node-stats.ts'
-import { InfluxPush } from '../../telemetry/influx.ts'
-import { SysPublisher } from '../../telemetry/sys-publisher.ts'
 
 export interface MetricsParts {
   config: Config

@@ -1,14 +1,14 @@
+import { Names } from '../../admin/node-names.ts'
+import { followRules } from '../../admin/traffic-rules/records.ts'
+import { TrafficBalancer } from '../../admin/traffic-rules/traffic-balancer.ts'
+import { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
+import { trafficRoutes } from '../../api/v1/traffic-rules.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalancerPlugin } from '../../plugin/index.ts'
 import { ServiceDirectory } from '../../rpc/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
-import { Names } from '../../admin/node-names.ts'
 import type { RangeNode } from '../range-node.ts'
-import { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.ts'
-import { followRules } from '../../admin/traffic-rules/records.ts'
-import { trafficRoutes } from '../../api/v1/traffic-rules.ts'
-import { TrafficBalancer } from '../../admin/traffic-rules/traffic-balancer.ts'
 
 export interface TrafficParts {
   cluster: ClusterNode

@@ -2,8 +2,8 @@ import { unreachable } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { ByteReader, ByteWriter } from '../../kv/range/wire.ts'
 import type { RetainLimits, RetainResult } from '../contract.ts'
-import type { Usage } from './usage-index.ts'
 import { damaged, readSlot } from './schema.ts'
+import type { Usage } from './usage-index.ts'
 
 export type RetainCommand = SetCommand | ClearCommand | PurgeCommand | ExpireCommand | { type: 'rebuild' }
 

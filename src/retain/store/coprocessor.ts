@@ -6,7 +6,6 @@ import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { Overlay } from '../../kv/range/pending-writes-reader.ts'
-import { Books, type Counted, needsRebuild, readUsage, type Usage } from './usage-index.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -35,6 +34,7 @@ import {
   timeKey,
   tombstoneSlot,
 } from './schema.ts'
+import { Books, type Counted, needsRebuild, readUsage, type Usage } from './usage-index.ts'
 
 export type RetainQuery =
   | { type: 'get'; key: Uint8Array }

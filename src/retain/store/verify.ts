@@ -3,7 +3,6 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
-import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
 import {
   behindBooks,
   booksStart,
@@ -18,6 +17,7 @@ import {
   topicOf,
   usageKey,
 } from './schema.ts'
+import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
 
 /**
  * Reads every retained message of a range, and holds the counters and the time index against them. Books that are

@@ -2,8 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import type { AnswerCallback, Codec, PendingCall, StreamCall, StreamOptions, StreamReceiver } from '../contract.ts'
 import type { Deadlines, Timed } from './deadlines.ts'
 import { errorCodec } from './error-codec.ts'
-import { type BodyReader, TYPE } from './message.ts'
 import type { Outlet } from './frame-sender.ts'
+import { type BodyReader, TYPE } from './message.ts'
 
 /** What all calls of one link need. */
 export interface CallerContext {

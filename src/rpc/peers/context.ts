@@ -6,8 +6,8 @@ import type { LinkKind, LinkState } from '../contract.ts'
 import type { Authenticator, ClockVerdict, LinkMeters, LinkOptions } from '../link/core/index.ts'
 import type { LinkTransport } from '../link/transport.ts'
 import type { Deadlines } from './deadlines.ts'
-import type { Handlers } from './handlers.ts'
 import type { Outlet } from './frame-sender.ts'
+import type { Handlers } from './handlers.ts'
 
 export interface PeersOptions {
   cluster: string

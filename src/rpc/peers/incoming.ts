@@ -1,11 +1,11 @@
 import type { HostId } from '../../base/ids.ts'
 import { type AcceptedSession, Acceptor, type AcceptorInput } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
-import { Answerer } from './server-calls.ts'
 import type { PeersContext } from './context.ts'
-import { Assembler, BodyReader, TYPE } from './message.ts'
-import { Outlet } from './frame-sender.ts'
 import { Wake } from './deadline-timer.ts'
+import { Outlet } from './frame-sender.ts'
+import { Assembler, BodyReader, TYPE } from './message.ts'
+import { Answerer } from './server-calls.ts'
 
 interface Served {
   session: AcceptedSession

@@ -5,9 +5,9 @@ import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } fro
 import type { DialledWire } from '../link/transport.ts'
 import { Caller } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
-import { Assembler, BodyReader, TYPE } from './message.ts'
-import { Outlet } from './frame-sender.ts'
 import { Wake } from './deadline-timer.ts'
+import { Outlet } from './frame-sender.ts'
+import { Assembler, BodyReader, TYPE } from './message.ts'
 
 /** The link that this node opened to one peer: machine, connection, and the calls that wait for answers. */
 export class OutgoingLink {

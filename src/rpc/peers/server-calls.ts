@@ -3,9 +3,9 @@ import { BrokerError } from '../../base/errors.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Codec, IncomingCall, StreamSink } from '../contract.ts'
 import { errorCodec } from './error-codec.ts'
+import type { Outlet } from './frame-sender.ts'
 import { type Handlers, runRequest, runStream } from './handlers.ts'
 import { type BodyReader, TYPE } from './message.ts'
-import type { Outlet } from './frame-sender.ts'
 
 export interface AnswererContext {
   from: HostId

@@ -1,5 +1,5 @@
-import { rendezvous } from './rendezvous.ts'
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
+import { rendezvous } from './rendezvous.ts'
 
 /** Tenants whose name begins with `prefix` are served by instances with `tag`. */
 export interface TrafficRule {

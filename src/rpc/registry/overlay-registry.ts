@@ -1,8 +1,8 @@
 import type { HostId } from '../../base/ids.ts'
+import { rpcAddressOf } from '../../cluster/member-metadata.ts'
 import type { Agent, AgentMember, Overlay } from '../../cluster/overlay/index.ts'
 import type { Metadata, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
-import { rpcAddressOf } from '../../cluster/member-metadata.ts'
 
 interface Service {
   agent: Agent

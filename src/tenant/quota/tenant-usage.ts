@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
+import { Total } from './gauge-quota.ts'
 import { Rate } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
-import { Total } from './gauge-quota.ts'
 
 /** Runs of messages that make up a second's worth. */
 const RUNS = 50

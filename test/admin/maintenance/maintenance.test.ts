@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
-import { Everywhere } from '../../../src/rpc/broadcast.ts'
-import type { Member } from '../../../src/cluster/member-list.ts'
-import { Names } from '../../../src/admin/node-names.ts'
 import { Drain } from '../../../src/admin/maintenance/drain.ts'
 import { LogLevels } from '../../../src/admin/maintenance/log-levels.ts'
+import { Names } from '../../../src/admin/node-names.ts'
+import type { HostId } from '../../../src/base/ids.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
+import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
+import { Everywhere } from '../../../src/rpc/broadcast.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { BALANCERS, rulesFrom } from '../../../src/kv/balance/index.ts'
-import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../src/kv/meta/index.ts'
-import { formatBalancers, formatRules } from '../../../src/cli/commands/balancers.ts'
-import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { Names } from '../../../src/admin/node-names.ts'
-import { BALANCER_SECTION, rulesOf } from '../../../src/kv/controller/rules.ts'
 import { Steering } from '../../../src/admin/ranges/balancer-admin.ts'
+import { formatBalancers, formatRules } from '../../../src/cli/commands/balancers.ts'
+import { BALANCERS, rulesFrom } from '../../../src/kv/balance/index.ts'
+import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
+import { BALANCER_SECTION, rulesOf } from '../../../src/kv/controller/rules.ts'
+import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../src/kv/meta/index.ts'
 
 const REPLICATION = { dist: 3, inbox: 5, retain: 3 }
 

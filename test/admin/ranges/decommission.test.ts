@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
+import { Names } from '../../../src/admin/node-names.ts'
+import { Departure } from '../../../src/admin/ranges/decommission.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import type { Landscape } from '../../../src/kv/balance/index.ts'
-import { META_LIMITS, type MetaCommand, MetaObserver, type MetaResponse } from '../../../src/kv/meta/index.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import { Departure } from '../../../src/admin/ranges/decommission.ts'
+import type { Landscape } from '../../../src/kv/balance/index.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
-import { Names } from '../../../src/admin/node-names.ts'
 import { rulesFromTexts } from '../../../src/kv/controller/rules.ts'
+import { META_LIMITS, type MetaCommand, MetaObserver, type MetaResponse } from '../../../src/kv/meta/index.ts'
 import { World } from '../../sim/world.ts'
 
 const HOSTS = ['A', 'B', 'C', 'D'] as HostId[]

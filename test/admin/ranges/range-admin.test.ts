@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
+import { Names } from '../../../src/admin/node-names.ts'
+import { type Act, ByHand } from '../../../src/admin/ranges/range-admin.ts'
+import type { Gather } from '../../../src/admin/ranges/range-collector.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
-import { type Act, ByHand } from '../../../src/admin/ranges/range-admin.ts'
-import type { Gather } from '../../../src/admin/ranges/range-collector.ts'
-import { Names } from '../../../src/admin/node-names.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as HostId[] as [HostId, HostId, HostId]
 

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
+import { Names } from '../../../src/admin/node-names.ts'
+import { Gather, PAGE_MAX } from '../../../src/admin/ranges/range-collector.ts'
+import type { ToldPage } from '../../../src/admin/ranges/views.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { HostId } from '../../../src/base/ids.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
 import { RULES } from '../../../src/kv/balance/index.ts'
 import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
-import type { Member } from '../../../src/cluster/member-list.ts'
-import { Gather, PAGE_MAX } from '../../../src/admin/ranges/range-collector.ts'
-import { Names } from '../../../src/admin/node-names.ts'
-import type { ToldPage } from '../../../src/admin/ranges/views.ts'
 
 function member(name: string, given: Partial<Member> = {}): Member {
   return {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { Landscape, RangeView, StoreView } from '../../../src/kv/balance/index.ts'
-import { formatStores } from '../../../src/cli/commands/stores.ts'
 import { storesOf } from '../../../src/admin/ranges/stores.ts'
+import { formatStores } from '../../../src/cli/commands/stores.ts'
+import type { Landscape, RangeView, StoreView } from '../../../src/kv/balance/index.ts'
 
 function store(id: string, given: Partial<StoreView> = {}): StoreView {
   return {

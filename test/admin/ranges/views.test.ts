@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
+import { type AskedNode, mergePages, pageOf, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 import { formatExplained, formatRanges } from '../../../src/cli/commands/ranges.ts'
 import type { HeardRange } from '../../../src/kv/controller/store-reports.ts'
-import { type AskedNode, mergePages, pageOf, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
+import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
+import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 
 const ALL: RangeQuery = { service: null, id: null, after: '', limit: 1_000 }
 

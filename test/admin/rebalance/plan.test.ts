@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { HostId } from '../../../src/base/ids.ts'
 import { LOOK_MS, type NodeLoad, nextLookMs, planEmptying, planMoves } from '../../../src/admin/rebalance/plan.ts'
+import type { HostId } from '../../../src/base/ids.ts'
 
 const load = (id: string, connections: number, reference: string | null = null): NodeLoad => {
   return { id: id as HostId, name: id, connections, reference }

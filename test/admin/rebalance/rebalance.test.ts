@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
+import { Rebalance } from '../../../src/admin/rebalance/rebalance.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import type { MoveOrder, Mover } from '../../../src/mqtt/index.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
-import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import { Rebalance } from '../../../src/admin/rebalance/rebalance.ts'
+import type { MoveOrder, Mover } from '../../../src/mqtt/index.ts'
+import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
 import { World } from '../../sim/world.ts'
 
 interface Node {

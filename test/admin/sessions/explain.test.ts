@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest'
+import { Explain } from '../../../src/admin/sessions/explain.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
+import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Dist, TopicEntry } from '../../../src/dist/index.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
-import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { HeardRange } from '../../../src/kv/controller/store-reports.ts'
-import { Explain } from '../../../src/admin/sessions/explain.ts'
 import { flock } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId

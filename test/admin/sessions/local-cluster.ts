@@ -1,9 +1,9 @@
+import { Names } from '../../../src/admin/node-names.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { HostId } from '../../../src/base/ids.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
 import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
 import { Everywhere } from '../../../src/rpc/broadcast.ts'
-import type { Member } from '../../../src/cluster/member-list.ts'
-import { Names } from '../../../src/admin/node-names.ts'
 
 export interface FlockNode {
   control: Control

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
+import { awaySubscriptions } from '../../../src/admin/sessions/offline-subscriptions.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
 import type { StoredSession, SubscribeWish } from '../../../src/mqtt/index.ts'
 import { Everywhere } from '../../../src/rpc/broadcast.ts'
-import type { Member } from '../../../src/cluster/member-list.ts'
-import { awaySubscriptions } from '../../../src/admin/sessions/offline-subscriptions.ts'
 import { flock } from './local-cluster.ts'
 
 test('a session that is away is subscribed by a node with clients, which knows the quotas, while there is one', async () => {

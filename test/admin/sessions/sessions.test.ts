@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
+import { Sessions } from '../../../src/admin/sessions/sessions.ts'
+import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { Inbox } from '../../../src/inbox/index.ts'
 import type { StoredSubscriptions } from '../../../src/mqtt/index.ts'
-import { Sessions } from '../../../src/admin/sessions/sessions.ts'
-import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
 import { World } from '../../sim/world.ts'
 import { flock } from './local-cluster.ts'
 

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
+import { mergePages, mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { compareTexts, FirstTexts } from '../../../src/base/top-k.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
-import { mergePages, mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 
 const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession => ({
   ...{ client, user: 'u', address: '192.0.2.1', listener: 'tcp', protocol: 5, persistent: false, connectedAtMs: 1_000 },

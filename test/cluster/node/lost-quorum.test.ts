@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Health } from '../../../src/base/health.ts'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
+import type { Health } from '../../../src/base/health.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 

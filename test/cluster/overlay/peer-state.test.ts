@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
-import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
+import { OwnEntries } from '../../../src/cluster/overlay/core/local-state.ts'
 import type { Delta } from '../../../src/cluster/overlay/core/message.ts'
 import {
   HOST_BYTES_MAX,
@@ -9,8 +9,8 @@ import {
   VALUE_BYTES_MAX,
   VERSION_LEAP_MAX,
 } from '../../../src/cluster/overlay/core/options.ts'
-import { OwnEntries } from '../../../src/cluster/overlay/core/local-state.ts'
 import { makeDelta, markOf, Replica, type Source } from '../../../src/cluster/overlay/core/peer-state.ts'
+import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
 

@@ -1,6 +1,6 @@
 import { seededRandom } from '../../../src/base/clock.ts'
-import { reunionBoundMs, suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
 import { LAN, type SwimOptions } from '../../../src/cluster/underlay/core/index.ts'
+import { reunionBoundMs, suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
 import { SimCluster, type SimHost } from './sim-cluster.ts'
 
 export interface ChaosOptions {

@@ -1,4 +1,8 @@
 import { describe, expect, test } from 'vitest'
+import { LAN } from '../../../src/cluster/underlay/core/index.ts'
+import { LocalHealth } from '../../../src/cluster/underlay/core/local-health.ts'
+import { isAddress, lifeOf, overrides } from '../../../src/cluster/underlay/core/member.ts'
+import { checkSwimOptions } from '../../../src/cluster/underlay/core/options.ts'
 import {
   lagPenalty,
   pushPullIntervalMs,
@@ -8,10 +12,6 @@ import {
   spreadMs,
   suspicionRange,
 } from '../../../src/cluster/underlay/core/timeouts.ts'
-import { isAddress, lifeOf, overrides } from '../../../src/cluster/underlay/core/member.ts'
-import { LAN } from '../../../src/cluster/underlay/core/index.ts'
-import { LocalHealth } from '../../../src/cluster/underlay/core/local-health.ts'
-import { checkSwimOptions } from '../../../src/cluster/underlay/core/options.ts'
 
 describe('formulas', () => {
   test.each([

@@ -235,19 +235,19 @@ const OUTBOUND: readonly Mutation[] = [
 
 const INBOUND: readonly Mutation[] = [
   {
-    file: 'mqtt/connection/intake.ts',
+    file: 'mqtt/inbound/inbound.ts',
     before: 'if (!heavy && (underWay < this.#underWayMax || this.#recorded.has(view.packetId))) return false',
     after: 'if (!heavy && (underWay <= this.#underWayMax || this.#recorded.has(view.packetId))) return false',
     caughtBy: 'more publishes than the receive maximum end the connection with 0x93',
   },
   {
-    file: 'mqtt/connection/intake.ts',
+    file: 'mqtt/inbound/inbound.ts',
     before: 'this.received.add(packetId)',
     after: 'this.received.delete(packetId)',
     caughtBy: 'a PUBLISH of QoS 2 that comes again before PUBREL is answered again and delivered once',
   },
   {
-    file: 'mqtt/connection/intake.ts',
+    file: 'mqtt/inbound/inbound.ts',
     before: 'if (view.qos > settings.maximumQos) {',
     after: 'if (view.qos > settings.maximumQos + 1) {',
     caughtBy: 'a PUBLISH over the announced QoS ends the connection with 0x9B',
@@ -276,13 +276,13 @@ const INBOUND: readonly Mutation[] = [
 
 const RETAINED: readonly Mutation[] = [
   {
-    file: 'mqtt/connection/retained-stream.ts',
+    file: 'mqtt/outbound/retained-stream.ts',
     before: 'const qos = message.qos < job.options.qos ? message.qos : job.options.qos',
     after: 'const qos = message.qos',
     caughtBy: 'a retained message comes with the lower of its QoS and the granted one',
   },
   {
-    file: 'mqtt/connection/retained-stream.ts',
+    file: 'mqtt/outbound/retained-stream.ts',
     before: 'return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set',
     after: 'return outbound.sendMessage(message, qos, false, ids)',
     caughtBy: 'the last retained message of each topic goes to new subscriptions, with RETAIN',
@@ -340,7 +340,7 @@ const ROUTING: readonly Mutation[] = [
     caughtBy: 'a leading wildcard does not match topics that begin with $',
   },
   {
-    file: 'mqtt/routing/group-choice.ts',
+    file: 'mqtt/routing/shared-selection.ts',
     before: 'group.next = (chosen + 1) % members.length',
     after: 'group.next = chosen % members.length',
     caughtBy: 'each message goes to one member of a group, and to every plain subscriber',
@@ -400,19 +400,19 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
 
 const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   {
-    file: 'mqtt/connection/registry.ts',
+    file: 'mqtt/connection/local-clients.ts',
     before: 'return before === who ? null : before.takeOver()',
     after: 'return before !== who ? null : before.takeOver()',
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {
-    file: 'mqtt/connection/control.ts',
+    file: 'mqtt/connection/session-driver.ts',
     before: "return this.leave(REASON.SESSION_TAKEN_OVER, 'Another connection took the session over')",
     after: "return this.leave(REASON.ADMINISTRATIVE_ACTION, 'Another connection took the session over')",
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {
-    file: 'mqtt/connection/transient-subscriptions.ts',
+    file: 'mqtt/subscriptions/transient-subscriptions.ts',
     before: 'return fits ? 0 : REASON.QUOTA_EXCEEDED',
     after: 'return 0',
     caughtBy: 'what a tenant does not offer fails with its own code',

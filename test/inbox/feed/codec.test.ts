@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { FeedEntry } from '../../../src/inbox/index.ts'
 import { type Letter, LetterWriter, NewsWriter, readLetters, readNews } from '../../../src/inbox/feed/remote/codec.ts'
+import type { FeedEntry } from '../../../src/inbox/index.ts'
 import { message } from '../harness.ts'
 
 const NAME = Buffer.from('acme\0böse\0').toString('latin1')

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { ServiceName } from '../../../src/kv/range/coprocessor.ts'
 import { Availability, type NodeView, type RangeState } from '../../../src/kv/controller/availability.ts'
 import { decodeReport, encodeReport, NO_FAULTS } from '../../../src/kv/controller/node-report.ts'
+import type { ServiceName } from '../../../src/kv/range/coprocessor.ts'
 
 type Faults = Record<string, Partial<NodeView>>
 

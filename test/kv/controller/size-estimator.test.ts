@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import { Sizes } from '../../../src/kv/controller/size-estimator.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import { Sizes } from '../../../src/kv/controller/size-estimator.ts'
 import { World } from '../../sim/world.ts'
 
 const KEYS = 3_000

@@ -2,7 +2,6 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { HostId } from '../../../src/base/ids.ts'
 import type { KeyEntry, KeyEvent, Keys } from '../../../src/cluster/overlay/index.ts'
-import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import {
   decodeRangeTiding,
   decodeStoreTiding,
@@ -11,6 +10,7 @@ import {
   type RangeTiding,
 } from '../../../src/kv/controller/store-report-codec.ts'
 import { Tidings } from '../../../src/kv/controller/store-reports.ts'
+import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
 
 const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({

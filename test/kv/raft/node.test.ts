@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { InvariantError } from '../../../src/base/assert.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
+import { Writes } from '../../../src/kv/raft/disk-stall.ts'
 import {
   type ConfState,
   type Message,
@@ -10,7 +11,6 @@ import {
   type RaftOptions,
   type ReplicaId,
 } from '../../../src/kv/raft/index.ts'
-import { Writes } from '../../../src/kv/raft/disk-stall.ts'
 import { BEGIN_INDEX, Disk, entry } from './host.ts'
 import { optionsOf, RaftWorld } from './simulation.ts'
 

@@ -2,9 +2,10 @@ import { deserialize, serialize } from 'node:v8'
 import { describe, expect, test } from 'vitest'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
+import { hashWrites } from '../../../src/kv/range/checksum.ts'
+import { LOST, type StreamLimits } from '../../../src/kv/range/client-sessions.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry, type Run } from '../../../src/kv/range/entry.ts'
-import { hashWrites } from '../../../src/kv/range/checksum.ts'
 import { Range } from '../../../src/kv/range/range.ts'
 import {
   afterPrefix,
@@ -16,7 +17,6 @@ import {
   recordOf,
   streamOf,
 } from '../../../src/kv/range/schema.ts'
-import { LOST, type StreamLimits } from '../../../src/kv/range/client-sessions.ts'
 import { ByteReader, ByteWriter } from '../../../src/kv/range/wire.ts'
 import { bytes, Toy, type ToyCommand } from '../toy.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import { STREAM_LIMITS, Streams } from '../../../src/kv/range/client-sessions.ts'
 import type { Run } from '../../../src/kv/range/entry.ts'
 import { decodeMark, encodeMark } from '../../../src/kv/range/schema.ts'
-import { STREAM_LIMITS, Streams } from '../../../src/kv/range/client-sessions.ts'
 
 const streams = (range: string) => new Streams({ service: 'inbox', range }, null, STREAM_LIMITS)
 const run = (previous: number, first: number, count = 1, apart?: Run['apart']): Run => ({

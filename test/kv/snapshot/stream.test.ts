@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Cursor } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/chunker.ts'
 import {
   findMarker,
   type SnapshotLimits,
@@ -10,7 +11,6 @@ import {
   SnapshotSender,
   TokenBucket,
 } from '../../../src/kv/snapshot/index.ts'
-import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/chunker.ts'
 import { checksumOfLast, checksumOfOffer } from '../../../src/kv/snapshot/wire.ts'
 import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, plenty, put, records, senderOf } from './fixture.ts'
 

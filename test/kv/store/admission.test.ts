@@ -3,9 +3,9 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { refusesGrowth } from '../../../src/kv/client/transport.ts'
 import type { EnginePressure, EngineStats } from '../../../src/kv/engine/engine.ts'
-import type { StoreOptions } from '../../../src/kv/store/options.ts'
 import { judgePressure, PRESSURE_LIMITS } from '../../../src/kv/store/health/admission.ts'
 import { SpaceWatch } from '../../../src/kv/store/health/free-space-monitor.ts'
+import type { StoreOptions } from '../../../src/kv/store/options.ts'
 import { World } from '../../sim/world.ts'
 
 const GIB = 1024 ** 3

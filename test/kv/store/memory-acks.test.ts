@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Show } from '../../../src/kv/store/write-batch.ts'
 import { tellReceived } from '../../../src/kv/store/replica/memory-acks.ts'
+import type { Show } from '../../../src/kv/store/write-batch.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Group } from '../../../src/kv/store/replica/raft-group.ts'
 import { memberChanges } from '../../../src/kv/store/lifecycle/replica-change.ts'
+import type { Group } from '../../../src/kv/store/replica/raft-group.ts'
 
 const REPLICAS = [
   { store: 's1', replica: 1, role: 'voter' },

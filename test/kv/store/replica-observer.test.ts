@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeTransport } from '../../../src/kv/client/transport.ts'
-import { Store } from '../../../src/kv/store/store.ts'
 import type { HeldAnswer, WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
+import { Store } from '../../../src/kv/store/store.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../toy.ts'
 

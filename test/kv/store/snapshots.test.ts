@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
-import { nothingGathered } from '../../../src/kv/store/write-batch.ts'
 import { type SnapshotSourceHost, Snapshots } from '../../../src/kv/store/lifecycle/snapshots.ts'
+import { nothingGathered } from '../../../src/kv/store/write-batch.ts'
 import { DESCRIPTOR, LIMITS, offerOf, put, records } from '../snapshot/fixture.ts'
 
 test('a sender whose chunks take long leaves half of the time to writes, whatever its credit', async () => {

@@ -1,9 +1,12 @@
+import { AuthGate } from '../../../src/auth/index.ts'
 import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { createDist, type DistService } from '../../../src/dist/index.ts'
+import { EVENTS, EventBus, ReservedTopics } from '../../../src/events/index.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../../src/kv/store/store.ts'
+import type { ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
 import { encodePacket, type Packet, type ProtocolVersion, type Publish } from '../../../src/mqtt/codec/index.ts'
 import {
   LocalTable,
@@ -14,23 +17,17 @@ import {
   TenantTraffic,
 } from '../../../src/mqtt/index.ts'
 import type { ConnectionInfo } from '../../../src/mqtt/listener/index.ts'
-import type { ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
 import type { OtherNodes } from '../../../src/mqtt/routing/remote-route.ts'
 import {
-  AuthGate,
   type AuthPlugin,
   type BalancerPlugin,
   type BrokerEvent,
-  EVENTS,
-  EventBus,
-  Quotas,
-  ReservedTopics,
-  SettingsSource,
   stay,
   type TenantSettings,
   type ThrottlePlugin,
   type UserPropertiesPlugin,
 } from '../../../src/plugin/index.ts'
+import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
 import { World } from '../../sim/world.ts'
 import { connectOf, identityOf, subscriptionOf } from '../session/values.ts'
 import { FakeInbox, FakeRetain } from './fake-services.ts'

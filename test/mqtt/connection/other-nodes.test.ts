@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
-import { encodePacket, type Publish } from '../../../src/mqtt/codec/index.ts'
 import type { ClaimedConnection, ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
+import { encodePacket, type Publish } from '../../../src/mqtt/codec/index.ts'
 import type { OtherNodes, Sent } from '../../../src/mqtt/routing/remote-route.ts'
 import { Harness } from './harness.ts'
 

@@ -4,7 +4,7 @@ import type { InboxId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Dist, RouteChange } from '../../../src/dist/index.ts'
 import { SessionRoutes } from '../../../src/mqtt/index.ts'
-import { SettingsSource } from '../../../src/plugin/index.ts'
+import { SettingsSource } from '../../../src/tenant/index.ts'
 import { LIMITS, TENANT, World } from '../../inbox/harness.ts'
 
 const FILTER = '$share/g/a'

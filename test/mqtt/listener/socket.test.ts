@@ -4,8 +4,8 @@ import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { TokenBucket } from '../../../src/mqtt/listener/admission.ts'
-import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
+import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { cleanup, dial, listenerContext, listenerOptions, open, temporaryFolder, until } from './harness.ts'
 
 test('what a client sent before it closed is still read after a write to it has failed', async () => {

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { TopicEntry } from '../../../src/dist/index.ts'
+import { ReservedTopics } from '../../../src/events/index.ts'
 import { equalBytes, TopicCache } from '../../../src/mqtt/routing/topic-cache.ts'
-import { ReservedTopics } from '../../../src/plugin/index.ts'
 import { seeds } from '../../sim/seeds.ts'
 
 const entryOf = (tenant: TenantId, topic: string) => ({ tenant, topic, alive: true }) as TopicEntry

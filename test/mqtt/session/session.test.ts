@@ -4,7 +4,8 @@ import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import type { Connect, Packet, ProtocolVersion, Subscribe } from '../../../src/mqtt/codec/index.ts'
 import type { Effect, FilterRequest } from '../../../src/mqtt/session/effects.ts'
 import { Session } from '../../../src/mqtt/session/session.ts'
-import { defaultSettings, type Identity } from '../../../src/plugin/index.ts'
+import type { Identity } from '../../../src/plugin/index.ts'
+import { defaultSettings } from '../../../src/tenant/index.ts'
 import { goldenScripts, parseCommand } from '../../golden.ts'
 
 type Options = Record<string, string | number | true>

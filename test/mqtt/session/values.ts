@@ -1,7 +1,8 @@
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { Message } from '../../../src/base/message.ts'
 import type { Connect, Subscription, Will } from '../../../src/mqtt/codec/index.ts'
-import { defaultSettings, type Identity, type TenantSettings } from '../../../src/plugin/index.ts'
+import type { Identity, TenantSettings } from '../../../src/plugin/index.ts'
+import { defaultSettings } from '../../../src/tenant/index.ts'
 
 /** Makers of values: what a test does not name has a plain value. */
 

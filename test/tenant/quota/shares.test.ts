@@ -3,8 +3,8 @@ import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { Ledger, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
 import { fairShare } from '../../../src/tenant/quota/shares.ts'
 import { defaultSettings } from '../../../src/tenant/settings.ts'
-import { seeds } from '../../sim/seeds.ts'
 import { tenant } from '../../plugin/helpers.ts'
+import { seeds } from '../../sim/seeds.ts'
 
 describe('the share of a node', () => {
   test.each([

@@ -1,11 +1,11 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Context, Reply } from './context.ts'
 import type { EntryEvent } from './effects.ts'
-import { entryBytes, parseKey } from './versioned-map.ts'
+import { OwnEntries } from './local-state.ts'
 import type { Delta, Digest, Position } from './message.ts'
 import { gossipRounds, HOSTS_MAX } from './options.ts'
-import { OwnEntries } from './local-state.ts'
 import { type Change, makeDelta, Replica, type Source } from './peer-state.ts'
+import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
 
 /** So often somebody is asked for what is lacking; whatever fails then is left to the digests. */

@@ -1,10 +1,10 @@
 import { assert } from '../../../base/assert.ts'
 import { Fifo } from '../../../base/fifo.ts'
 import type { HostId } from '../../../base/ids.ts'
-import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 import type { Position } from './message.ts'
 import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
 import { markOf, type Source } from './peer-state.ts'
+import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 
 /** What this host writes itself. Nobody else makes versions of it. */
 export class OwnEntries implements Source {

@@ -1,6 +1,6 @@
 import type { HostId } from '../../../base/ids.ts'
-import type { Entry } from './versioned-map.ts'
 import type { Hint } from './lww-map.ts'
+import type { Entry } from './versioned-map.ts'
 
 export type Message = Digest | Delta | HintSums | HintPush
 

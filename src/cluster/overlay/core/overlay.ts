@@ -1,11 +1,10 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
+import { EntrySync } from './anti-entropy.ts'
 import { type Context, Outbox, Reply } from './context.ts'
 import { OverlayCounters } from './counters.ts'
 import type { Input, Now, Ready, Refusal, Write } from './effects.ts'
-import { memberKey, parseKey, plainKey } from './versioned-map.ts'
-import { EntrySync } from './anti-entropy.ts'
 import { HintSync } from './lww-sync.ts'
 import type { Message } from './message.ts'
 import {
@@ -16,6 +15,7 @@ import {
   type OverlayOptions,
   VALUE_BYTES_MAX,
 } from './options.ts'
+import { memberKey, parseKey, plainKey } from './versioned-map.ts'
 import { decodePayload, encodePayload } from './wire.ts'
 
 export interface OverlaySetup {

@@ -1,8 +1,8 @@
 import type { HostId } from '../../../base/ids.ts'
-import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
 import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
+import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 
 /** Names a host in one of its lives, in 48 bits: two that are equal would only delay each other's news. */
 export function markOf(host: HostId, life: number): number {

@@ -18,10 +18,10 @@
 
 import type { HostId } from '../../../base/ids.ts'
 import { FieldReader, FieldWriter } from './bytes.ts'
-import { type Entry, parseKey } from './versioned-map.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'
 import { HINT_TTL_MS_MAX, HINT_VALUE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, VERSION_MAX } from './options.ts'
+import { type Entry, parseKey } from './versioned-map.ts'
 
 export const WIRE_VERSION = 1
 const HOST_BYTES_MAX = 64

@@ -1,6 +1,6 @@
 import type { Random } from '../../../base/clock.ts'
-import type { UnderlayCounters } from './counters.ts'
 import type { GossipQueue } from './broadcast-queue.ts'
+import type { UnderlayCounters } from './counters.ts'
 import type { LocalHealth } from './local-health.ts'
 import type { SwimOptions } from './options.ts'
 import type { Outbox } from './outbox.ts'

@@ -1,5 +1,5 @@
-export type * from './effects.ts'
 export type { ClusterIdentity } from './bootstrap.ts'
+export type * from './effects.ts'
 export {
   type Address,
   type ClusterId,

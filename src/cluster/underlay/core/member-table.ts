@@ -1,9 +1,9 @@
 import type { HostId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
-import { retransmitLimit, suspicionRange } from './timeouts.ts'
 import { type Address, type HostRecord, type HostState, type HostView, overrides, sameMetadata } from './member.ts'
 import type { Accusation } from './message.ts'
 import { Suspicion } from './suspicion.ts'
+import { retransmitLimit, suspicionRange } from './timeouts.ts'
 
 /** Another host, as we know it. */
 export interface Member {

@@ -1,6 +1,6 @@
+import type { GossipQueue } from './broadcast-queue.ts'
 import type { UnderlayCounters } from './counters.ts'
 import type { Answer, Datagram, Exchange, SwimEvent } from './effects.ts'
-import type { GossipQueue } from './broadcast-queue.ts'
 import type { Address } from './member.ts'
 import type { Message } from './message.ts'
 import { encodeMessage, joinPacket } from './wire.ts'

@@ -1,9 +1,9 @@
 import type { HostId } from '../../../base/ids.ts'
 import { type Context, choose } from './context.ts'
+import type { OwnRecord } from './local-member.ts'
 import type { Address } from './member.ts'
 import { isHere, type Member, type MemberTable } from './member-table.ts'
 import type { PingRequest } from './message.ts'
-import type { OwnRecord } from './local-member.ts'
 
 /** The probe under way. */
 interface Probe {

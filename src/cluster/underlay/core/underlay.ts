@@ -1,9 +1,9 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { HostId } from '../../../base/ids.ts'
+import { type ClusterIdentity, Forming, type FormingInput } from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
 import type { Answer, Command, Datagram, Exchange, UnderlayEvent } from './effects.ts'
-import { type ClusterIdentity, Forming, type FormingInput } from './bootstrap.ts'
 import {
   type Address,
   type ClusterId,

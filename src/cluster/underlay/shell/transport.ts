@@ -4,9 +4,9 @@ import { type Address, type Answer, type Datagram, type Exchange, FRAME_BYTES_MA
 import { addressOf, endpointOf, isWildcard } from './addresses.ts'
 import type { ShellCounters } from './counters.ts'
 import { type Envelope, type EnvelopeFault, SEAL_BYTES, type Way } from './keyring.ts'
+import { type RemoteInfo, type Sockets, sendDatagram } from './sockets.ts'
 import { ExchangeClient } from './tcp-client.ts'
 import { ExchangeServer } from './tcp-server.ts'
-import { type RemoteInfo, type Sockets, sendDatagram } from './sockets.ts'
 
 /** Of one datagram, sealed: it fits into every link's packets. */
 export const DATAGRAM_BYTES_MAX = 1_400

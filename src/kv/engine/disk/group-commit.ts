@@ -2,8 +2,8 @@ import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import type { Batch } from '../engine.ts'
-import { type Group, GroupPool } from './write-group.ts'
 import type { Share } from './value-dedup.ts'
+import { type Group, GroupPool } from './write-group.ts'
 import type { Landed, Writer } from './writer.ts'
 
 export interface GroupCommitOptions {

@@ -1,6 +1,7 @@
 // @ts-check
-import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
+
 import { SideFile } from './durable-marker.js'
+import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
 
 /**
  * The storage worker: the thread that lands groups of batches, since a write blocks until the disk has it.

@@ -12,8 +12,8 @@ import {
   writesOf,
 } from '../disk/layout.js'
 import { NODE_KEY } from './layout.js'
-import { LengthFile } from './size-marker.js'
 import { readPages } from './pages.js'
+import { LengthFile } from './size-marker.js'
 
 /** Keys that a deleteRange takes at once. */
 const DELETED_AT_ONCE = 1_000

@@ -4,11 +4,11 @@ import type { RootDatabase, Transaction } from 'lmdb'
 import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
-import { GroupCommit } from '../disk/group-commit.ts'
 import { countFirst } from '../disk/count.ts'
-import { diskSpace } from '../disk/disk-space.js'
 import { DiskWatch } from '../disk/disk-monitor.ts'
+import { diskSpace } from '../disk/disk-space.js'
 import { openFailed, readFailed } from '../disk/errors.ts'
+import { GroupCommit } from '../disk/group-commit.ts'
 import { type Opened, WorkerWriter, type Writer } from '../disk/writer.ts'
 import {
   type Batch,
@@ -20,9 +20,9 @@ import {
   type Family,
 } from '../engine.ts'
 import { LmdbCursor } from './cursor.ts'
-import { refuseShortFile } from './size-marker.js'
 import { type Pages, readPages } from './pages.js'
 import { loadEnvironment } from './platform.ts'
+import { refuseShortFile } from './size-marker.js'
 import type { Tree } from './tree.js'
 
 export interface LmdbOptions {

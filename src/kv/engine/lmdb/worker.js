@@ -1,8 +1,8 @@
 // @ts-check
 import { parentPort, workerData } from 'node:worker_threads'
 import { StorageWorker } from '../disk/storage-worker.js'
-import { openEnvironment } from './environment.js'
 import { Lander } from './batch-writer.js'
+import { openEnvironment } from './environment.js'
 
 /** @typedef {import('../disk/storage-worker.js').Setup & { path: string, mapBytes: number, families: string[] }} Setup */
 

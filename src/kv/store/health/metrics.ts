@@ -3,9 +3,9 @@ import type { MetricSink } from '../../../base/metrics.ts'
 import { type Engine, FAMILIES } from '../../engine/engine.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Range } from '../../range/range.ts'
+import type { Traffic } from '../replica/load-stats.ts'
 import type { Group } from '../replica/raft-group.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
-import type { Traffic } from '../replica/load-stats.ts'
 
 /** One replica of a range on this store, as an operator and a balancer see it. */
 export interface RangeStats {

@@ -2,9 +2,10 @@ import { assert } from '../../../base/assert.ts'
 import { compareBytes } from '../../engine/bytes.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
 import type { ConfState } from '../../raft/index.ts'
+import type { RangeChild } from '../../range/apply-result.ts'
+import type { Streams } from '../../range/client-sessions.ts'
 import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../../range/coprocessor.ts'
 import { decodeMergeState, type MergeState, NO_MERGE } from '../../range/merge.ts'
-import type { RangeChild } from '../../range/apply-result.ts'
 import { FIRST_INDEX } from '../../range/range.ts'
 import {
   afterPrefix,
@@ -22,7 +23,6 @@ import {
   servicePrefix,
   streamOf,
 } from '../../range/schema.ts'
-import type { Streams } from '../../range/client-sessions.ts'
 import { findMarker } from '../../snapshot/index.ts'
 import {
   decodeConfig,

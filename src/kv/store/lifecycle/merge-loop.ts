@@ -1,6 +1,6 @@
 import type { Clock } from '../../../base/clock.ts'
-import type { MergingHost } from './merge.ts'
 import type { MergeAnswer, MergeAsk, Packet } from '../transport/packet.ts'
+import type { MergingHost } from './merge.ts'
 
 export interface MergeLoopOptions {
   storeId: string

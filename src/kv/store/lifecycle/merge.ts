@@ -6,8 +6,8 @@ import { type MergeState, meet, sameStores, storesOf } from '../../range/merge.t
 import type { FrozenRange, MergeProposal } from '../../range/range.ts'
 import type { Group } from '../replica/raft-group.ts'
 import type { RangeHost } from '../replica/replica.ts'
-import type { MergeAnswer, MergeAsk } from '../transport/packet.ts'
 import type { Service } from '../replica-set.ts'
+import type { MergeAnswer, MergeAsk } from '../transport/packet.ts'
 
 /** A replica, as a merge sees it. */
 export interface MergingHost {

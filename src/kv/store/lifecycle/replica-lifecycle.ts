@@ -9,9 +9,9 @@ import {
   type SnapshotOffer,
   SnapshotReceiver,
 } from '../../snapshot/index.ts'
-import { newcomerRecord } from '../replica/uninitialized-replica.ts'
 import { encodeState, goneKey, stateKey } from '../replica/raft-schema.ts'
 import type { RangeLog } from '../replica/range-log.ts'
+import { newcomerRecord } from '../replica/uninitialized-replica.ts'
 
 /** Takes in the state that is offered, in place of what the replica had in `boundaries`; its log begins anew. */
 export function receiverOf(

@@ -14,8 +14,8 @@ import {
   SnapshotSender,
   TokenBucket,
 } from '../../snapshot/index.ts'
-import type { Gathered } from '../write-batch.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
+import type { Gathered } from '../write-batch.ts'
 
 /** A replica whose state can be sent. */
 export interface SnapshotSourceHost extends Hosted {

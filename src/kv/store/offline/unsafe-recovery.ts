@@ -12,9 +12,9 @@ import {
   recordOf,
 } from '../../range/schema.ts'
 import { findMarker } from '../../snapshot/index.ts'
+import { storedConfig } from '../lifecycle/bootstrap.ts'
 import { encodeConfig, encodeLogEntry, encodeState, entryKey, stateKey } from '../replica/raft-schema.ts'
 import { RangeLog } from '../replica/range-log.ts'
-import { storedConfig } from '../lifecycle/bootstrap.ts'
 
 /**
  * Beyond what this replica knows of terms, replica numbers and configurations: the lost ones may have gone on for a

@@ -15,8 +15,8 @@ import {
   streamOf,
 } from '../../range/schema.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
-import { ANSWERS } from '../transport/response-codec.ts'
 import { decodeNewcomer } from '../replica/raft-schema.ts'
+import { ANSWERS } from '../transport/response-codec.ts'
 import { verifyConfig, verifyLogs } from './verify-log.ts'
 
 /** Reads all that a service has in one range. */

@@ -1,7 +1,7 @@
-import type { RangeDescriptor, Reader } from '../../range/coprocessor.ts'
 import type { Outcome, RangeChild } from '../../range/apply-result.ts'
-import type { RangeHost } from './replica.ts'
+import type { RangeDescriptor, Reader } from '../../range/coprocessor.ts'
 import type { Service } from '../replica-set.ts'
+import type { RangeHost } from './replica.ts'
 
 /** Tells the service's observer what an entry has brought; its writes are readable. */
 export function tellObserver<Command, Response, Query, Answer, Effect>(

@@ -1,7 +1,7 @@
 import type { Range } from '../../range/range.ts'
 import type { Show } from '../write-batch.ts'
-import type { Group } from './raft-group.ts'
 import type { Proposal } from './proposals.ts'
+import type { Group } from './raft-group.ts'
 
 const NOTHING = () => {}
 

@@ -1,11 +1,11 @@
 import { BrokerError } from '../../../base/errors.ts'
 import { Fifo } from '../../../base/fifo.ts'
 import type { BatchAnswer, CommandBatch } from '../../client/transport.ts'
-import type { Entry } from '../../range/entry.ts'
 import type { Outcome } from '../../range/apply-result.ts'
+import type { Entry } from '../../range/entry.ts'
 import type { Range } from '../../range/range.ts'
-import type { Group } from './raft-group.ts'
 import type { StoreLimits } from '../limits.ts'
+import type { Group } from './raft-group.ts'
 
 interface Taken<Command, Response> {
   batch: CommandBatch<Command>

@@ -16,8 +16,8 @@ import {
 } from '../../raft/index.ts'
 import type { Replica } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
-import type { RangeLog } from './range-log.ts'
 import type { ReplicaWatcher } from '../replica-observer.ts'
+import type { RangeLog } from './range-log.ts'
 
 export interface GroupOptions {
   replica: number

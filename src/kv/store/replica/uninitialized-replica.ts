@@ -4,8 +4,8 @@ import { newcomerKey } from '../../range/schema.ts'
 import type { FamilyWrite } from '../../snapshot/index.ts'
 import type { Gathered } from '../write-batch.ts'
 import type { Group } from './raft-group.ts'
-import type { Hosted } from './replica-handle.ts'
 import { encodeNewcomer } from './raft-schema.ts'
+import type { Hosted } from './replica-handle.ts'
 
 export interface NewcomerOptions {
   descriptor: RangeDescriptor

@@ -2,11 +2,11 @@ import { unreachable } from '../../../base/assert.ts'
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Expected } from '../health/consistency-check.ts'
+import type { Snapshots } from '../lifecycle/snapshots.ts'
 import type { Group } from '../replica/raft-group.ts'
+import type { Absorption } from '../replica/raft-schema.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
 import type { MergeAnswer, MergeAsk, Packet } from './packet.ts'
-import type { Absorption } from '../replica/raft-schema.ts'
-import type { Snapshots } from '../lifecycle/snapshots.ts'
 
 /** A replica with a state, which can tell of its range. */
 interface Informed {

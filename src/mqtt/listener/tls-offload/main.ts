@@ -1,13 +1,13 @@
 /** A TLS process: takes sockets from its node, ends TLS and WebSocket, and passes their bytes on. It reads no MQTT. */
 import { Socket } from 'node:net'
 import { systemClock as clock } from '../../../base/clock.ts'
-import { type Handle, socketOf } from '../node-internals.ts'
 import { plainAddress } from '../handshake.ts'
+import { type Handle, socketOf } from '../node-internals.ts'
 import { SocketTransport } from '../socket-transport.ts'
 import { Stages } from '../stages.ts'
-import { bridge } from './pipe.ts'
 import { Channel } from './channel.ts'
 import { CHANNEL_FD, decodePort, machineMs, type Note, type Order } from './messages.ts'
+import { bridge } from './pipe.ts'
 
 const nothing = () => {}
 const stagesByListener = new Map<string, Stages>()

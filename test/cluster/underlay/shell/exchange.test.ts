@@ -2,13 +2,13 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../../../src/base/clock.ts'
 import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.ts'
+import { FrameReader, frameOf } from '../../../../src/cluster/underlay/shell/frames.ts'
 import { EXCHANGES_MAX, ExchangeClient } from '../../../../src/cluster/underlay/shell/tcp-client.ts'
 import {
   CONNECTIONS_MAX,
   CONNECTIONS_PER_ADDRESS_MAX,
   ExchangeServer,
 } from '../../../../src/cluster/underlay/shell/tcp-server.ts'
-import { FrameReader, frameOf } from '../../../../src/cluster/underlay/shell/frames.ts'
 import { until } from './real-cluster.ts'
 
 const closing: (() => void)[] = []

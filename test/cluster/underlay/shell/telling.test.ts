@@ -4,8 +4,8 @@ import type { HostId } from '../../../../src/base/ids.ts'
 import type { Logger } from '../../../../src/base/logging.ts'
 import type { UnderlayNotice } from '../../../../src/cluster/underlay/contract.ts'
 import type { Address, ClusterId, HostView } from '../../../../src/cluster/underlay/core/index.ts'
-import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
 import { Narrator } from '../../../../src/cluster/underlay/shell/event-log.ts'
+import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
 import { World } from '../../../sim/world.ts'
 
 const view = (change: Partial<HostView> = {}): HostView => ({

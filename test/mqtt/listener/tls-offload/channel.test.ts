@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../src/base/clock.ts'
-import { bridge } from '../../../../src/mqtt/listener/tls-offload/pipe.ts'
-import { Channel } from '../../../../src/mqtt/listener/tls-offload/channel.ts'
-import { PAYLOAD_BYTES_MAX, type Stream, WINDOW_BYTES } from '../../../../src/mqtt/listener/tls-offload/stream.ts'
 import { LINGER_MS } from '../../../../src/mqtt/listener/socket-transport.ts'
+import { Channel } from '../../../../src/mqtt/listener/tls-offload/channel.ts'
+import { bridge } from '../../../../src/mqtt/listener/tls-offload/pipe.ts'
+import { PAYLOAD_BYTES_MAX, type Stream, WINDOW_BYTES } from '../../../../src/mqtt/listener/tls-offload/stream.ts'
 import { ManualClock } from '../../../plugin/helpers.ts'
 import { seeds } from '../../../sim/seeds.ts'
 

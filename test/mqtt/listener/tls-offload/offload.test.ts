@@ -19,7 +19,7 @@ const DEVICE = { cert: readFileSync(device.cert), key: readFileSync(device.key) 
 const MUTUAL = { ...NO_TLS, ...server, ca: authority.ca.cert, requireClientCert: true, tenantFromCert: 'o' } as const
 let built = ''
 beforeAll(async () => {
-  built = join(dirname(await builtMain()), 'mqtt/listener/offload/main.js')
+  built = join(dirname(await builtMain()), 'mqtt/listener/tls-offload/main.js')
 })
 afterAll(() => authority.remove())
 

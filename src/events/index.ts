@@ -1,0 +1,12 @@
+export {
+  DROP_REASONS,
+  type DropReason,
+  EVENTS,
+  type EventDetail,
+  type EventLevel,
+  type EventType,
+  failureWord,
+} from './catalogue.ts'
+export { DropCounters, OTHER_TENANTS } from './drop-counters.ts'
+export { EventBus, type EventBusOptions } from './event-bus.ts'
+export { ReservedTopics } from './reserved-topics.ts'

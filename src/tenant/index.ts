@@ -1,0 +1,13 @@
+export type { Report as QuotaReport } from './quota/allocator.ts'
+export { Quotas } from './quota/quotas.ts'
+export type { Rate } from './quota/rate-quota.ts'
+export { limitOf, type RateName, RESOURCES, type Resource } from './quota/resources.ts'
+export { NO_QUOTAS, type QuotaBook, type TenantUse } from './quota/tenant-usage.ts'
+export { defaultSettings, parseSettings, SETTINGS, validateSettings } from './settings.ts'
+export {
+  type ConfiguredSettings,
+  SETTING_SOURCES,
+  type SettingLayers,
+  type SettingSource,
+  SettingsSource,
+} from './settings-source.ts'
