@@ -11,7 +11,7 @@ import { tenantStart } from './store/schema.ts'
 
 export type RouteRanges = RangeClient<RouteCommand, RouteOutcome, RouteQuery, RouteAnswer>
 
-/** Told of each change of a route that was asked for here, once its outcome is known. */
+/** Called with the outcome of every route change that this node requested. */
 export type RouteChanged = (change: RouteChange, error: Error | null) => void
 
 const ROUTES_MAX = 10_000
@@ -20,22 +20,24 @@ const SUBSCRIPTION_ID_MAX = 268_435_455
 const COUNT_MAX = 0xffff_ffff
 
 /**
- * `dist` as its users see it: changes go to the ranges, matches come from the node's own table.
+ * The client of the `dist` service. It sends route changes to their ranges and matches topics against the node's own
+ * route table.
  *
- * A change is answered when the range applied it, and where there are leases when each node that may match by one has.
+ * A change resolves once the range has applied it. In a cluster, it also waits until every node with a match lease has
+ * applied it.
  */
 export class DistClient implements Dist {
   readonly #ranges: RouteRanges
   readonly #table: RouteTable
-  readonly #certainty: Certainty | null
+  readonly #barrier: Certainty | null
   readonly #changed: RouteChanged
 
-  /** @param certainty null: there are no other nodes, and nothing that the table does not have */
-  constructor(ranges: RouteRanges, table: RouteTable, certainty: Certainty | null, changed: RouteChanged = () => {}) {
+  /** @param barrier null on a standalone node, whose route table is always complete */
+  constructor(ranges: RouteRanges, table: RouteTable, barrier: Certainty | null, changed: RouteChanged = () => {}) {
     this.#changed = changed
     this.#ranges = ranges
     this.#table = table
-    this.#certainty = certainty
+    this.#barrier = barrier
   }
 
   async change(change: RouteChange): Promise<void> {
@@ -72,20 +74,20 @@ export class DistClient implements Dist {
   }
 
   isSure(tenant: TenantId): boolean {
-    return this.#certainty === null || this.#certainty.isSure(tenant)
+    return this.#barrier === null || this.#barrier.isSure(tenant)
   }
 
   isStarting(tenant: TenantId): boolean {
-    return this.#certainty?.isStarting(tenant) ?? false
+    return this.#barrier?.isStarting(tenant) ?? false
   }
 
   whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
-    if (this.#certainty === null) done(null)
-    else this.#certainty.whenSure(tenant, bytes, done)
+    if (this.#barrier === null) done(null)
+    else this.#barrier.whenSure(tenant, bytes, done)
   }
 
   doubt(): () => void {
-    return this.#certainty === null ? () => {} : this.#certainty.doubt()
+    return this.#barrier === null ? () => {} : this.#barrier.doubt()
   }
 
   touch(tenant: TenantId, filter: string): void {
@@ -114,8 +116,8 @@ export class DistClient implements Dist {
   }
 
   /**
-   * Takes back the routes that earlier runs of `node` left behind: whoever they led to is gone. Resolves with their
-   * number. Call it when {@link ready}, before the node adds routes of its own.
+   * Removes the routes of earlier incarnations of `node`, whose subscribers no longer exist, and resolves with their
+   * count. Call it once {@link ready} is true and before the node adds routes of its own.
    */
   async fence(node: string, incarnation: number): Promise<number> {
     let count = 0
@@ -130,34 +132,41 @@ export class DistClient implements Dist {
     return count
   }
 
-  /** See `DistService`. */
+  /** See {@link DistService.ready}. */
   ready(): boolean {
     return this.#table.ready()
   }
 
   stats(): DistStats {
-    const { waiting = 0, waited = 0, refused = 0 } = this.#certainty ?? {}
+    const { waiting = 0, waited = 0, refused = 0 } = this.#barrier ?? {}
     const publishes = { publishesWaiting: waiting, publishesWaited: waited, publishesRefused: refused }
     return { ...this.#table.stats(), ...publishes }
   }
 }
 
-/** Where a page begins: the token of the page before, which must be of the same tenant. */
+/** Decodes a page token into the first key of the next page. The token must belong to the same tenant. */
 function pageStart(tenant: TenantId, first: Uint8Array, token: string): Uint8Array {
   const from = Buffer.from(token, 'base64url')
   if (from.length > first.length && from.subarray(0, first.length).equals(first)) return from
   throw new BrokerError(
     'INVALID_ARGUMENT',
-    `Cannot list the routes of tenant "${tenant}" after "${token}": not a token`,
+    `Cannot list the routes of tenant "${tenant}": invalid page token "${token}"`,
   )
 }
 
-/** A throw inside of a range would halt it: what may not be stored is refused here. */
+/**
+ * Validates a route change and builds its command. Invalid input must be rejected here, because an exception during
+ * apply halts the range.
+ */
 function commandOf(change: RouteChange): RouteCommand {
   const { op, tenant, filter, receiver, incarnation } = change
-  check(isName(tenant), change, 'the tenant is empty or holds U+0000')
-  check(isValidTopicFilter(filter) && !isShared(filter), change, 'the filter is not a plain topic filter')
-  check(Number.isSafeInteger(incarnation) && incarnation >= 0, change, 'the incarnation is not a whole number')
+  check(isName(tenant), change, 'the tenant is empty or contains U+0000')
+  check(
+    isValidTopicFilter(filter) && !isShared(filter),
+    change,
+    'the topic filter is invalid or has a shared subscription prefix',
+  )
+  check(Number.isSafeInteger(incarnation) && incarnation >= 0, change, 'the incarnation is not a non-negative integer')
   checkReceiver(receiver, change)
   return routeCommand(op, { tenant, filter, receiver, incarnation })
 }
@@ -165,23 +174,31 @@ function commandOf(change: RouteChange): RouteCommand {
 function checkReceiver(receiver: Receiver, change: RouteChange): void {
   switch (receiver.kind) {
     case 'node':
-      return check(isName(receiver.node), change, 'the node is empty or holds U+0000')
+      return check(isName(receiver.node), change, 'the node is empty or contains U+0000')
     case 'inbox': {
       const id = receiver.options.subscriptionId
-      check(isName(receiver.inbox), change, 'the inbox is empty or holds U+0000')
-      return check(isCount(id) && id <= SUBSCRIPTION_ID_MAX, change, `the subscription identifier is ${id}`)
+      check(isName(receiver.inbox), change, 'the inbox is empty or contains U+0000')
+      return check(isCount(id) && id <= SUBSCRIPTION_ID_MAX, change, `invalid subscription identifier ${id}`)
     }
     case 'plugin':
-      return check(isName(receiver.broker) && isName(receiver.receiver), change, 'a name is empty or holds U+0000')
+      return check(
+        isName(receiver.broker) && isName(receiver.receiver),
+        change,
+        'the broker or receiver name is empty or contains U+0000',
+      )
     default: {
       const { group, member } = receiver
-      check(isName(group), change, 'the group is empty or holds U+0000')
+      check(isName(group), change, 'the group is empty or contains U+0000')
       if (member.kind === 'node') {
-        check(isName(member.node), change, 'the node is empty or holds U+0000')
-        return check(isCount(member.count), change, `the member count is ${member.count}`)
+        check(isName(member.node), change, 'the node is empty or contains U+0000')
+        return check(isCount(member.count), change, `invalid member count ${member.count}`)
       }
-      check(isName(member.inbox), change, 'the inbox is empty or holds U+0000')
-      return check(member.incarnation === change.incarnation, change, "the incarnation is not the member inbox's")
+      check(isName(member.inbox), change, 'the inbox is empty or contains U+0000')
+      return check(
+        member.incarnation === change.incarnation,
+        change,
+        'the route and its member inbox have different incarnations',
+      )
     }
   }
 }

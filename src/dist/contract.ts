@@ -2,44 +2,44 @@ import type { InboxId, TenantId } from '../base/ids.ts'
 import type { QoS } from '../base/message.ts'
 
 /**
- * What `dist` promises to the services around it: routes in, matches out.
+ * The `dist` service stores routes and matches topics against them.
  *
- * A route says where messages of a filter go. Three kinds of receiver: a node (it has at least one transient subscriber
- * of this filter and knows which), an inbox (a persistent session), a shared group's member.
+ * A route maps a topic filter to a receiver. The receiver is a node that has transient subscribers for the filter, an
+ * inbox (a persistent session), a member of a shared group, or a plugin's receiver.
  */
 export interface Dist {
   /**
-   * Adds or removes one route; resolves when every match replica has applied it: then it is visible to every publish.
-   * Idempotent by (receiver, incarnation): an older incarnation never removes a newer route.
+   * Adds or removes one route. Resolves once every replica that serves matches has applied the change, so every later
+   * publish sees it. Idempotent by (receiver, incarnation): an older incarnation never removes a newer route.
    */
   change(change: RouteChange): Promise<void>
-  /** As {@link change} without a promise a route. */
+  /** Callback form of {@link change}, which avoids allocating a promise per route. */
   changeWith(change: RouteChange, done: (error: Error | null) => void): void
   /**
-   * Everything that matches a concrete topic. Synchronous, from memory, cached: the same object comes back until a
-   * route that concerns it changes; then `alive` turns false and the next call gives a new one.
+   * Returns all receivers that match a topic name, synchronously and from memory. The result is cached: the same object
+   * is returned until a matching route changes. Its `alive` flag then turns false and the next call builds a new entry.
    */
   match(tenant: TenantId, topic: string): TopicEntry
   /**
-   * Whether {@link match} finds every route whose change was answered, wherever: asked for each publish of QoS 1 and 2, in
-   * the turn of the match. Where not, it waits for {@link whenSure}.
+   * Whether {@link match} is guaranteed to see every route change acknowledged anywhere in the cluster. Check it for
+   * each QoS 1 and 2 publish, in the same event loop turn as the match. If it is false, wait with {@link whenSure}.
    */
   isSure(tenant: TenantId): boolean
   /**
-   * Calls back in the turn in which that holds; within 5 s with NO_QUORUM where it does not. `bytes`: of what waits; where
-   * that is too much it is refused at once.
+   * Calls `done` in an event loop turn in which {@link isSure} is true, or with NO_QUORUM within 5 s. `bytes` is the
+   * size of the waiting publish. If too many bytes are already waiting, the call fails immediately.
    */
   whenSure(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True from the start of this node until {@link isSure} first holds, or {@link whenSure} first times out. The route table may
-   * be empty or old during that time, so QoS 0 publishes wait too.
+   * True from the start of this node until {@link isSure} first holds, or {@link whenSure} first times out. The route
+   * table may be empty or stale during that time, so QoS 0 publishes wait too.
    */
   isStarting?(tenant: TenantId): boolean
-  /** Ends the life of cached entries that `filter` matches: the caller's own table for that filter changed. */
+  /** Invalidates the cached entries that `filter` matches. Call it when the local subscribers of that filter change. */
   touch(tenant: TenantId, filter: string): void
-  /** What the caller keeps in the `derived` of an entry takes about so many bytes more: they count for the cache. */
+  /** Charges the match cache for about `bytes` more, which the caller has stored in the entry's `derived` field. */
   weigh(entry: TopicEntry, bytes: number): void
-  /** Every route of a tenant, page by page, for `explain` and lists. */
+  /** Lists a tenant's routes page by page, for `explain` and the admin listings. */
   routes(
     tenant: TenantId,
     options: { after?: string; limit: number },
@@ -69,7 +69,7 @@ export interface Route {
   /** Without the `$share/group/` prefix. */
   filter: string
   receiver: Receiver
-  /** Raised by the receiver's owner; the higher wins. */
+  /** Increased by the owner of the receiver. Of two conflicting changes, the one with the higher incarnation wins. */
   incarnation: number
 }
 
@@ -81,7 +81,10 @@ export type Receiver =
   | { kind: 'group'; group: string; ordered: boolean; member: GroupMember }
   | { kind: 'plugin'; broker: string; receiver: string }
 
-/** A node with `count` transient members, or the group's own inbox (it has a persistent member). */
+/**
+ * A member of a shared group: a node with `count` transient subscribers, or the group's own inbox if it has a
+ * persistent member.
+ */
 export type GroupMember =
   | { kind: 'node'; node: string; count: number }
   | { kind: 'inbox'; inbox: InboxId; incarnation: number }
@@ -90,24 +93,27 @@ export interface SubscriptionOptions {
   qos: QoS
   noLocal: boolean
   retainAsPublished: boolean
-  /** 0 = none. */
+  /** 0 means no subscription identifier. */
   subscriptionId: number
 }
 
-/** The result of a match. Arrays are never null and never changed; entries may share the empty ones. */
+/** The result of a match. Its arrays are never null and never mutated, so entries may share empty ones. */
 export interface TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
-  /** False once a route that concerns the topic changed: match again. After that turn the entry names no receivers. */
+  /**
+   * False once a matching route has changed; the caller must then match again. The receiver lists are emptied after the
+   * current event loop turn.
+   */
   alive: boolean
-  /** One for each node, with the filters that it has subscribers for. */
+  /** One element per node, with the matching filters that the node has subscribers for. */
   readonly nodes: readonly MatchedNode[]
-  /** One for each inbox: overlapping subscriptions are merged (highest QoS, every identifier). */
+  /** One element per inbox. Overlapping subscriptions are merged (highest QoS, all identifiers). */
   readonly inboxes: readonly MatchedInbox[]
-  /** One for each (group, filter). */
+  /** One element per (group, filter) pair. */
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]
-  /** A place for the front end to keep what it derives from this entry; null at first, and again at its end. */
+  /** A slot where the MQTT layer caches data derived from this entry. Null initially and after invalidation. */
   derived: unknown
 }
 
@@ -119,11 +125,14 @@ export interface MatchedNode {
 export interface MatchedInbox {
   inbox: InboxId
   incarnation: number
-  /** Every subscription that matched: more than one only where filters overlap. */
+  /** All subscriptions that matched. There is more than one only if filters overlap. */
   subscriptions: readonly (SubscriptionOptions & { filter: string })[]
-  /** Highest QoS of them. */
+  /** The highest QoS among the matching subscriptions. */
   qos: QoS
-  /** True where any has no-local: then the publisher's own client id filters them first. */
+  /**
+   * True if any subscription has No Local set. The subscriptions must then be filtered by the publisher's client id
+   * first.
+   */
   noLocal: boolean
   retainAsPublished: boolean
   subscriptionIds: readonly number[]
@@ -136,7 +145,7 @@ export interface MatchedGroup {
   members: readonly GroupMember[]
 }
 
-/** One for each route to a receiver of a sub-broker. */
+/** A matching route to a receiver of a plugin's sub-broker. */
 export interface MatchedPlugin {
   broker: string
   receiver: string
@@ -147,13 +156,16 @@ export interface MatchedPlugin {
 export interface DistStats {
   routes: number
   filters: number
-  /** Approximate bytes of the trie and of the cache. */
+  /** Approximate memory used by the trie and the match cache, in bytes. */
   trieBytes: number
   cacheEntries: number
   cacheHits: number
   cacheMisses: number
   invalidations: number
-  /** Publishes that wait until this node may match them; that have waited; that were refused in the end. */
+  /**
+   * Publishes currently waiting for a match lease. The next two fields count all that have waited, and those that were
+   * rejected.
+   */
   publishesWaiting: number
   publishesWaited: number
   publishesRefused: number

@@ -15,33 +15,38 @@ export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
 
 export interface DistOptions extends RouteTableOptions {
-  /** Opens the ranges of `dist` in the node's store; the observer must hear of them before this returns. */
+  /** Opens the `dist` ranges in the node's store. It must report them to the observer before it returns. */
   serve: (
     coprocessor: RouteCoprocessor,
     observer: RangeObserver<RouteChange>,
     options: ServeOptions<RouteCommand>,
   ) => RouteRanges
-  /** Without: no other node has these ranges. */
+  /** Absent on a standalone node, which needs no match leases. */
   leased?: { leases: RouteLeases; clock: Clock }
   changed?: RouteChanged
 }
 
 export interface DistService extends Dist {
   readonly groupQueues: GroupQueues
-  /** True when every route can match: all ranges are open here. Before, matches find what there is. */
+  /** True once all ranges are open and loaded on this node. Until then, matches may miss routes. */
   ready(): boolean
-  /** Takes back what earlier runs of a node left behind; resolves with the number of routes. */
+  /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
   fence(node: string, incarnation: number): Promise<number>
-  /** Routes of this node are missing: nothing {@link isSure} until the function that it gives is called. */
+  /** Suspends QoS 1 and 2 matching while some of this node's routes are missing. Returns a function that resumes it. */
   doubt(): () => void
 }
 
-/** What a command costs beside its key and value: its route, objects, the place in the queue. */
+/**
+ * Estimated memory of a queued command in addition to its key and value: the route, wrapper objects and the queue slot.
+ */
 const COMMAND_BYTES = 300
-/** An answer may wait for the leases of the leader before, 1.5 s: who asks again before that asks in vain. */
+/**
+ * Timeout of one attempt. A response may wait 1.5 s for the previous leader's leases to expire, so an earlier retry
+ * would be useless.
+ */
 const ATTEMPT_MS = 2_000
 
-/** The `dist` service of one node: its ranges, its table, its client. */
+/** Creates the `dist` service of one node: its ranges, route table and client. */
 export function createDist(options: DistOptions): DistService {
   const table = new RouteTable(options)
   const commandBytes = ({ key, value }: RouteCommand) => COMMAND_BYTES + key.length + value.length
@@ -49,8 +54,8 @@ export function createDist(options: DistOptions): DistService {
   if (leased === undefined) {
     return new DistClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
   }
-  const certainty = new Certainty({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
+  const barrier = new Certainty({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
   const { watch } = leased.leases
   const ranges = serve(routeCoprocessor, table, { commandBytes, watch, clientLimits: { attemptMs: ATTEMPT_MS } })
-  return new DistClient(ranges, table, certainty, changed)
+  return new DistClient(ranges, table, barrier, changed)
 }

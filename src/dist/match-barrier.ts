@@ -7,25 +7,28 @@ import { tiles } from '../kv/lease/index.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/store/match-leases.ts'
 import { FIRST_KEY, LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
-/** The match leases of this node's replicas of `dist`. */
+/** The match leases held by this node's `dist` replicas. */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>
 
 export interface CertaintyOptions {
   leases: RouteLeases
-  /** Every route of this range here can match. */
+  /** Whether all routes of the range have been loaded into the route table. */
   isLoaded(range: string): boolean
   clock: Clock
-  /** Runs a callback after what runs now. */
+  /** Runs a callback after the current task. */
   defer(callback: () => void): void
 }
 
-/** Enough for the others to elect a leader who gives out leases, and less than publishers wait for an answer. */
+/**
+ * Maximum wait for a match lease. Long enough to elect a leader that grants leases, and shorter than a publisher's
+ * timeout.
+ */
 const WAIT_MS = 4_500
-/** Leases say when they count; that routes are loaded is looked for. */
-const LOOK_MS = 50
+/** Polling interval while publishes wait. Leases report their own changes, but route loading has to be polled. */
+const POLL_MS = 50
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Tenants whose leases are remembered while not all keys have one. */
+/** Maximum number of cached per-tenant lease expiry times. */
 const TENANTS_MAX = 10_000
 
 interface Waiting {
@@ -36,36 +39,36 @@ interface Waiting {
 }
 
 /**
- * Whether a match in this node's table is a match in the cluster's: then QoS 1 and 2 may be published here. It is while
- * leases hold all keys of the tenant, their routes are loaded, and nobody is in {@link doubt}.
+ * Holds back QoS 1 and 2 publishes until the local route table is known to be up to date. That is the case while match
+ * leases cover all of the tenant's keys, their routes are loaded, and matching is not suspended by {@link doubt}.
  *
- * Hot: {@link isSure} is once a publish with QoS 1 or 2: two looks at clocks and a comparison.
+ * Hot path: {@link isSure} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
  */
 export class Certainty {
-  /** Publishes that waited. */
+  /** Total number of publishes that had to wait. */
   waited = 0
-  /** Of those, the ones that were refused. */
+  /** Total number of waiting publishes that were rejected. */
   refused = 0
   readonly #options: CertaintyOptions
-  /** All keys may be matched until then; monotonic ms. */
+  /** Monotonic time in ms until which leases cover the whole key space. */
   #untilMs = Number.NEGATIVE_INFINITY
-  /** While not all may: until when those of a tenant. */
+  /** Lease expiry per tenant, used while leases cover only part of the key space. */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()
   readonly #waitingOf = new Map<TenantId, number>()
   #waitingBytes = 0
-  /** Reasons why nothing is sure, whatever the leases say. */
-  #doubts = 0
-  /** True until this node has held leases for the first time, or has waited for them in vain. */
+  /** Number of active suspensions. While it is above zero, QoS 1 and 2 publishes wait even if the leases are valid. */
+  #suspensions = 0
+  /** True until this node first holds all leases, or a wait for them first times out. */
   #starting = true
   #scheduled = false
-  #stopLook: (() => void) | null = null
+  #stopPoll: (() => void) | null = null
 
   constructor(options: CertaintyOptions) {
     this.#options = options
     options.leases.onChange(() => {
       this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
-      this.#forget()
+      this.#clearCachedExpiry()
       if (this.#waiting.length > 0) this.#schedule()
     })
   }
@@ -74,7 +77,9 @@ export class Certainty {
     return this.#waiting.length
   }
 
-  /** Not while others of the tenant wait: nothing overtakes them. */
+  /**
+   * Whether the tenant's publishes may be matched now. False while earlier ones are waiting, so that none is overtaken.
+   */
   isSure(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
     return nowMs < this.#untilMs || (!this.#waitingOf.has(tenant) && this.#holds(tenant, nowMs))
@@ -85,12 +90,12 @@ export class Certainty {
     return this.#starting
   }
 
-  /** Nothing is sure until the function that it gives is called. */
+  /** Suspends QoS 1 and 2 matching. Returns a function that resumes it. */
   doubt(): () => void {
-    this.#doubts++
-    this.#forget()
+    this.#suspensions++
+    this.#clearCachedExpiry()
     return () => {
-      this.#doubts--
+      this.#suspensions--
       if (this.#waiting.length > 0) this.#schedule()
     }
   }
@@ -99,21 +104,21 @@ export class Certainty {
     this.waited++
     if (this.#waiting.length >= WAITING_MAX || this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
       this.refused++
-      return done(refusal(tenant, 'too many publishes wait for that'))
+      return done(refusal(tenant, 'too many publishes are waiting for one'))
     }
     this.#waitingBytes += bytes
     this.#waiting.push({ tenant, bytes, untilMs: this.#options.leases.now() + WAIT_MS, done })
     this.#waitingOf.set(tenant, (this.#waitingOf.get(tenant) ?? 0) + 1)
-    this.#forget()
+    this.#clearCachedExpiry()
     this.#schedule()
   }
 
   #holds(tenant: TenantId, nowMs: number): boolean {
-    if (this.#doubts > 0) return false
-    if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#look(tenant, nowMs)) return true
-    // Who is alone has a new lease at once.
+    if (this.#suspensions > 0) return false
+    if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
+    // Request a renewal and check again: a single voter grants its own lease synchronously.
     this.#options.leases.want()
-    return this.#look(tenant, nowMs)
+    return this.#checkLeases(tenant, nowMs)
   }
 
   #held(nowMs: number): LeasedSpan[] {
@@ -121,7 +126,7 @@ export class Certainty {
     return leases.spans().filter(({ untilMs, range }) => untilMs > nowMs && isLoaded(range))
   }
 
-  #look(tenant: TenantId, nowMs: number): boolean {
+  #checkLeases(tenant: TenantId, nowMs: number): boolean {
     const held = this.#held(nowMs)
     const all = untilOf(held, FIRST_KEY, LAST_KEY)
     if (all !== null && this.#waiting.length === 0) {
@@ -135,7 +140,7 @@ export class Certainty {
     return true
   }
 
-  #forget(): void {
+  #clearCachedExpiry(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY
     this.#tenants.clear()
   }
@@ -145,39 +150,39 @@ export class Certainty {
     this.#scheduled = true
     this.#options.defer(() => {
       this.#scheduled = false
-      this.#serve()
+      this.#releaseWaiting()
     })
   }
 
-  /** Lets those go on that may, in their order, and refuses those that waited for too long. */
-  #serve(): void {
+  /** Releases, in order, the waiting publishes that can be matched now, and rejects those that have timed out. */
+  #releaseWaiting(): void {
     for (let left = this.#waiting.length; left > 0; left--) {
       const waiting = this.#waiting.shift()!
-      // Each is matched after this look at the clock.
+      // Read the clock for each publish, because the lease may expire while earlier ones are processed.
       const nowMs = this.#options.leases.now()
-      const sure = this.#holds(waiting.tenant, nowMs)
-      if (sure || nowMs >= waiting.untilMs) this.#end(waiting, sure)
+      const hasLease = this.#holds(waiting.tenant, nowMs)
+      if (hasLease || nowMs >= waiting.untilMs) this.#end(waiting, hasLease)
       else this.#waiting.push(waiting)
     }
     if (this.#waiting.length === 0) return
-    this.#stopLook ??= this.#options.clock.after(LOOK_MS, () => {
-      this.#stopLook = null
-      this.#serve()
+    this.#stopPoll ??= this.#options.clock.after(POLL_MS, () => {
+      this.#stopPoll = null
+      this.#releaseWaiting()
     })
   }
 
-  #end({ tenant, bytes, done }: Waiting, sure: boolean): void {
+  #end({ tenant, bytes, done }: Waiting, hasLease: boolean): void {
     this.#waitingBytes -= bytes
     const others = this.#waitingOf.get(tenant)! - 1
     if (others === 0) this.#waitingOf.delete(tenant)
     else this.#waitingOf.set(tenant, others)
-    if (!sure) this.refused++
+    if (!hasLease) this.refused++
     this.#starting = false
-    done(sure ? null : refusal(tenant, `there was none for ${WAIT_MS} ms`))
+    done(hasLease ? null : refusal(tenant, `none was granted within ${WAIT_MS} ms`))
   }
 }
 
-/** Until when these keys may be matched; null = they may not. */
+/** Returns the time until which leases cover the keys from `start` to `end`, or null if there is a gap. */
 function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array): number | null {
   const spans = held.filter((span) => {
     const isBefore = span.end !== undefined && compareBytes(span.end, start) <= 0
@@ -195,6 +200,6 @@ function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array
 }
 
 function refusal(tenant: TenantId, reason: string): BrokerError {
-  const message = `Cannot match a publish of tenant "${tenant}": a lease must say that all its routes are known here, and ${reason}`
+  const message = `Cannot route a publish of tenant "${tenant}": this node has no match lease for its subscriptions, and ${reason}`
   return new BrokerError('NO_QUORUM', `${message}; try again, or publish to another node`)
 }

@@ -4,23 +4,26 @@ import type { GroupMember } from './contract.ts'
 export interface PickOptions {
   /** True for `$oshare`: every message of one publisher goes to the same member. */
   ordered: boolean
-  /** What stands for the publisher; used where ordered. */
+  /** Identifies the publisher. Used only for ordered groups. */
   publisherKey: string
   random: Random
   localNode: string
-  /** Messages that the node may still be sent for the group; 0 or less = none now. Not asked where ordered. */
+  /**
+   * Returns how many more of the group's messages the node can accept (none if 0 or less). Not used for ordered groups.
+   */
   creditOf: (node: string) => number
 }
 
-/** Share of a group's own inbox beside `count` members of a node. */
+/** Selection weight of a group's own inbox. A node's weight is its member count. */
 const INBOX_WEIGHT = 1
 
 /**
- * The member of a shared group that gets a message; null where none has credit.
+ * Selects the member of a shared group that receives a message, or null if no member has credit.
  *
- * Unordered: the local node if it has credit, else the others that have; by chance, weighted by their members; the
- * group's inbox always takes part. Ordered: the publisher's rendezvous over all members, whatever their credit, for
- * another one would overtake; a member that joins or leaves moves only the publishers that it gains or loses.
+ * Unordered groups pick at random, weighted by member count. The candidates are the group's inbox and the local node,
+ * or all nodes with credit if the local node has none. Ordered groups use rendezvous hashing of the publisher and
+ * ignore credit, because switching members would reorder messages. A member that joins or leaves moves only the
+ * publishers that it gains or loses.
  */
 export function pickMember(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
   return options.ordered ? pickByRendezvous(members, options.publisherKey) : pickByCredit(members, options)
@@ -37,7 +40,7 @@ function pickByCredit(members: readonly GroupMember[], options: PickOptions): Gr
     const weight = weightOf(member)
     if (weight <= 0) continue
     total += weight
-    // Of all seen so far, each is the picked one with the chance of its weight.
+    // Weighted reservoir sampling: each member so far is selected with a probability proportional to its weight.
     if (total === weight || options.random.float() * total < weight) picked = member
   }
   return picked
@@ -63,14 +66,14 @@ function weightOf(member: GroupMember): number {
   return member.kind === 'node' ? member.count : INBOX_WEIGHT
 }
 
-/** Source: Fowler, Noll, Vo, FNV-1a, over UTF-16 units; the end of a text counts as one more. */
+/** FNV-1a (Fowler, Noll, Vo) over UTF-16 code units, with one extra unit that marks the end of the string. */
 function hashText(seed: number, text: string): number {
   let hash = seed
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
   return Math.imul(hash ^ 0x1_0000, 0x01000193)
 }
 
-/** Spreads a hash over 32 bits, unsigned. Source: Appleby, MurmurHash3 finalizer, public domain. */
+/** Mixes a hash into an unsigned 32-bit integer. Source: Appleby, MurmurHash3 finalizer, public domain. */
 function finish(hash: number): number {
   let h = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)

@@ -70,16 +70,16 @@ export interface InboxClientOptions {
   /** Host id of this node. */
   node: string
   others?: OtherInboxes | undefined
-  /** Default: nobody else ever has a session, and nothing was before. */
+  /** Absent on a standalone node, whose sessions no other node can hold. */
   leases?: NodeLeases
   /** Whether a feature gate is open. Default: none is. */
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
-/** The other nodes, as feeds and QoS 0 need them. */
+/** Access to the other nodes, for remote feeds and QoS 0 forwarding. */
 export interface OtherInboxes {
   peers: Peers
-  /** Ranges of `inbox` that this node's store leads. */
+  /** Returns the `inbox` ranges that this node leads. */
   led: () => readonly RangeDescriptor[]
 }
 
@@ -89,87 +89,90 @@ const WILL_POLL_MS_MAX = 250
 
 const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, look: () => {} }
 
-/** Answers that make one page of sessions: for each, a bounded number was looked at. */
-const LOOKS_MAX = 20
+/** Maximum queries per page of a session listing. Each query scans a bounded number of sessions. */
+const LIST_QUERIES_MAX = 20
 
-/** The inbox service as this node's front end sees it. */
+/**
+ * The client of the `inbox` service. It turns calls from the MQTT layer into range commands and queries, and owns this
+ * node's feeds.
+ */
 export class InboxClient implements Inbox {
   readonly lease: LeaseWatch
   readonly stored: StoredTenants
   readonly #ranges: InboxRanges
   readonly #observer: InboxObserver
   readonly #log: Logger
-  readonly #host: FeedHost
+  readonly #scheduler: FeedHost
   readonly #qos0: Qos0Router
-  readonly #source: FeedSource | null = null
+  readonly #watchServer: FeedSource | null = null
   readonly #isOpen: (gate: string) => boolean
-  /** The same feeds as the observer's, found without making a key. */
+  /** The observer's session feeds again, indexed so that a lookup does not have to build a key. */
   readonly #feeds = new Map<TenantId, Map<InboxId, QueueFeed>>()
   #publisher: WillPublisher | null = null
   readonly #leases: NodeLeases | null
-  readonly #attaching: Attaching
-  readonly #confirms: Confirms
+  readonly #ownership: Attaching
+  readonly #confirmer: Confirms
   readonly #clock: Clock
-  readonly #lostMembers: LostMembers
+  readonly #memberGc: LostMembers
 
   constructor({ ranges, observer, clock, defer, log, node, others, leases, isOpen = () => false }: InboxClientOptions) {
     this.#isOpen = isOpen
     this.#leases = leases ?? null
     this.lease = leases?.front ?? NO_LEASES
-    this.#attaching = new Attaching({ ranges, clock, leases: leases?.front ?? null })
+    this.#ownership = new Attaching({ ranges, clock, leases: leases?.front ?? null })
     this.#ranges = ranges
     this.#observer = observer
     this.stored = observer.stored
     this.#log = log
     this.#clock = clock
-    const done = () => this.#host.runWoken()
-    const happened = (news: News) => observer.happened(news)
+    const done = () => this.#scheduler.runWoken()
+    const happened = (update: News) => observer.happened(update)
     const watches = others === undefined ? null : new FeedWatches({ ...others, ranges, clock, happened, done })
-    this.#host = new FeedHost({
+    this.#scheduler = new FeedHost({
       ...{ ranges, clock, defer, log, node, watches, lease: this.lease },
       nodeIncarnation: () => leases?.front.incarnation ?? 1,
       covers: (key) => observer.covers(key),
-      expired: (key, count) => this.#lose(key, 'expired', count),
-      undelivered: (key, count) => this.#lose(key, 'offline', count),
+      expired: (key, count) => this.#countDropped(key, 'expired', count),
+      undelivered: (key, count) => this.#countDropped(key, 'offline', count),
       closed: (feed) => this.#forget(feed),
       isMember: (group, connection) => observer.memberFeed(group, connection) !== undefined,
       givingUp: (count) => {
         if (leases !== undefined) leases.front.owners.changing += count
       },
     })
-    this.#confirms = new Confirms({
+    this.#confirmer = new Confirms({
       feedOf: (owner) => observer.feedOf(owner),
-      tickLater: (lazy) => this.#host.tickLater(lazy),
+      tickLater: (lazy) => this.#scheduler.tickLater(lazy),
       send: (owner, filters) => this.#confirm(owner, filters),
     })
-    const refused = (letters: readonly { name: string }[]) => {
-      for (const { name } of letters) this.#lose(parseStart(Buffer.from(name, 'latin1')), 'offline')
+    const refused = (messages: readonly { name: string }[]) => {
+      for (const { name } of messages) this.#countDropped(parseStart(Buffer.from(name, 'latin1')), 'offline')
     }
     this.#qos0 = new Qos0Router({
       ranges,
       observer,
-      host: this.#host,
+      host: this.#scheduler,
       defer,
       passing: others === undefined ? null : new Passing(others.peers, refused),
       feedOf: (tenant, inbox) => this.#feeds.get(tenant)?.get(inbox),
       isOpen,
-      dropped: (key) => this.#lose(key, 'offline'),
+      dropped: (key) => this.#countDropped(key, 'offline'),
     })
     if (others !== undefined) {
-      this.#source = new FeedSource({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
+      this.#watchServer = new FeedSource({ ...others, clock, passed: (letter) => this.#qos0.received(letter) })
     }
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
-    this.#lostMembers = new LostMembers({
+    this.#memberGc = new LostMembers({
       ...{ clock, defer, ranges, led: () => observer.readers(others?.led()) },
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
     })
-    observer.connect(this.#host, confirm, this.#source)
-    observer.freed = (name) => this.#attaching.freed(name)
+    observer.connect(this.#scheduler, confirm, this.#watchServer)
+    observer.freed = (name) => this.#ownership.freed(name)
     observer.contended = (range, effect) => leases?.leaders.contended(range, effect)
     observer.nodeChanged = (range, effect) => {
       leases?.leaders.applied(range, effect)
-      if (effect.isFence) this.#attaching.fenced()
+      if (effect.isFence) this.#ownership.fenced()
     }
   }
 
@@ -199,11 +202,14 @@ export class InboxClient implements Inbox {
   async attach(request: AttachRequest): Promise<Attached> {
     const { tenant, inbox, client, connection, node, cleanStart, expirySeconds, limits } = request
     if (inbox === '' || inbox.startsWith(GROUP_MARK)) {
-      throw new BrokerError('INVALID_ARGUMENT', `Cannot attach session "${inbox}": this name is kept for shared groups`)
+      throw new BrokerError(
+        'INVALID_ARGUMENT',
+        `Cannot attach session "${inbox}": this name is reserved for shared groups`,
+      )
     }
     const key = startOf(request)
     const will = request.will === null ? null : copyWill(request.will)
-    const response = await this.#attaching.attach(
+    const response = await this.#ownership.attach(
       { type: 'attach', key, connection, node, cleanStart, expirySeconds, will, ...client, limits },
       request,
     )
@@ -220,12 +226,13 @@ export class InboxClient implements Inbox {
   async detach({ owner, expirySeconds, discardWill, sentUpTo }: DetachRequest): Promise<void> {
     const fence = fenceOf(owner)
     const name = nameOf(fence.key)
-    // Acknowledgements that wait go first, by the same key.
+    // Close the feed first, so that its pending acknowledgements are proposed before the detach. Commands with one key
+    // stay in order.
     this.#observer.feedOf(owner)?.close()
-    this.#confirms.flush(owner)
+    this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
     if (members?.owner.connection === owner.connection) for (const group of [...members.feeds]) group.close()
-    const outcome = await this.#attaching.detach({ type: 'detach', ...fence, expirySeconds, discardWill, sentUpTo })
+    const outcome = await this.#ownership.detach({ type: 'detach', ...fence, expirySeconds, discardWill, sentUpTo })
     if (outcome === 'conflict') throw conflict(owner)
   }
 
@@ -245,17 +252,17 @@ export class InboxClient implements Inbox {
   }
 
   async subscribe(owner: Owner, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]> {
-    this.#confirms.flush(owner)
+    this.#confirmer.flush(owner)
     const response = await this.#fenced(owner, { type: 'subscribe', ...fenceOf(owner), subscriptions })
     return (response as Extract<Response, { type: 'subscribed' }>).outcomes
   }
 
   confirm(owner: Owner, filters: readonly string[]): void {
-    this.#confirms.add(owner, filters)
+    this.#confirmer.add(owner, filters)
   }
 
   async unsubscribe(owner: Owner, filters: readonly string[]): Promise<boolean[]> {
-    this.#confirms.flush(owner)
+    this.#confirmer.flush(owner)
     const response = await this.#fenced(owner, { type: 'unsubscribe', ...fenceOf(owner), filters })
     return (response as Extract<Response, { type: 'unsubscribed' }>).existed
   }
@@ -272,7 +279,7 @@ export class InboxClient implements Inbox {
     const key = startOf(owner)
     const name = nameOf(key)
     this.#observer.feeds.get(name)?.close()
-    const feed = new QueueFeed(this.#host, key, name, owner, options, sink)
+    const feed = new QueueFeed(this.#scheduler, key, name, owner, options, sink)
     this.#observer.feeds.set(name, feed)
     let feeds = this.#feeds.get(owner.tenant)
     if (feeds === undefined) this.#feeds.set(owner.tenant, (feeds = new Map()))
@@ -306,7 +313,7 @@ export class InboxClient implements Inbox {
     const command = { type: 'join', key, member: who.inbox, incarnation: who.incarnation, options, limits } as const
     const response = await this.#ranges.mutate(key, command)
     if (response === 'quota') {
-      const text = `Cannot join group "${group.group}": ${own.groupMembersMax} sessions are in it (groupMembersMax)`
+      const text = `Cannot join shared group "${group.group}": it has reached its limit of ${own.groupMembersMax} sessions (groupMembersMax)`
       throw new BrokerError('QUOTA_EXCEEDED', text)
     }
     const { incarnation, created } = response as Extract<Response, { type: 'joined' }>
@@ -329,7 +336,7 @@ export class InboxClient implements Inbox {
       open.heard()
       return open
     }
-    return this.#openMember(key, { owner: member, options, sink, gate: this.#gateOf(member) })
+    return this.#openMember(key, { owner: member, options, sink, gate: this.#barrierOf(member) })
   }
 
   get acceptsTransientMembers(): boolean {
@@ -345,7 +352,7 @@ export class InboxClient implements Inbox {
 
   #openMember(key: Uint8Array, member: GroupMemberOptions): Feed {
     const name = nameOf(key)
-    const feed = new GroupFeed(this.#host, { key, name }, member)
+    const feed = new GroupFeed(this.#scheduler, { key, name }, member)
     member.gate.add(feed)
     const feeds = this.#observer.groups.get(name)
     if (feeds === undefined) this.#observer.groups.set(name, [feed])
@@ -360,14 +367,14 @@ export class InboxClient implements Inbox {
     const heads: InboxHead[] = []
     let from: Uint8Array | null = compareBytes(bounds.start, bounds.end) < 0 ? bounds.start : null
     let last = page.after ?? null
-    let looks = 0
-    while (from !== null && heads.length < limit && looks < LOOKS_MAX) {
+    let queries = 0
+    while (from !== null && heads.length < limit && queries < LIST_QUERIES_MAX) {
       const query = { type: 'list', from, to: bounds.end, limit: limit - heads.length, detached } as const
       const answer = (await this.#ranges.query(from, query)) as Extract<Answer, { type: 'list' }>
       heads.push(...answer.heads)
       if (answer.last !== null) {
         last = answer.last
-        looks++
+        queries++
       }
       from = answer.next
     }
@@ -407,7 +414,7 @@ export class InboxClient implements Inbox {
   start(publisher: WillPublisher): void {
     this.#publisher = publisher
     this.#observer.start(publisher)
-    this.#lostMembers.start()
+    this.#memberGc.start()
     this.#leases?.start(this.#ranges)
   }
 
@@ -418,16 +425,16 @@ export class InboxClient implements Inbox {
   stats(led?: ReadonlySet<string>): InboxStats {
     const { front, leaders } = this.#leases ?? { front: null, leaders: null }
     return {
-      ...{ ...this.#observer.stats(led), watching: this.#host.watching },
+      ...{ ...this.#observer.stats(led), watching: this.#scheduler.watching },
       ...{ leasesHeld: front?.held ?? 0, leaseClosed: front?.closed ?? 0, selfFenced: front?.fenced ?? 0 },
       ...{ fences: leaders?.fences ?? 0, fencedSessions: leaders?.sessions ?? 0 },
     }
   }
 
   async close(): Promise<void> {
-    this.#lostMembers.stop()
-    this.#host.stop()
-    this.#source?.stop()
+    this.#memberGc.stop()
+    this.#scheduler.stop()
+    this.#watchServer?.stop()
     for (const feed of [...this.#observer.feeds.values()]) feed.lost('closed')
     for (const feeds of [...this.#observer.groups.values()]) for (const feed of [...feeds]) feed.lost('closed')
   }
@@ -441,12 +448,16 @@ export class InboxClient implements Inbox {
   #confirm(owner: Owner, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // It stays marked pending: its route is made again at the next attach.
-      if (error !== null) this.#log.warn({ err: error, inbox: owner.inbox }, 'Could not mark filters as routed')
+      // The subscriptions stay pending, so their routes are added again at the next attach.
+      if (error !== null)
+        this.#log.warn(
+          { err: error, inbox: owner.inbox },
+          'Failed to confirm subscriptions: their routes are added again at the next connect',
+        )
     })
   }
 
-  #gateOf(member: Owner): MemberGate<GroupFeed> {
+  #barrierOf(member: Owner): MemberGate<GroupFeed> {
     const session = nameOf(startOf(member))
     const known = this.#observer.members.get(session)
     if (known?.owner.connection === member.connection) return known
@@ -471,7 +482,7 @@ export class InboxClient implements Inbox {
     }
   }
 
-  #lose({ tenant, inbox }: InboxKey, reason: 'expired' | 'offline', count = 1): void {
+  #countDropped({ tenant, inbox }: InboxKey, reason: 'expired' | 'offline', count = 1): void {
     this.#observer.countDrops(count)
     this.#publisher?.dropped({ tenant, inbox }, reason, count)
   }
@@ -485,7 +496,7 @@ function fenceOf(owner: Owner): Fenced {
   return { key: startOf(owner), incarnation: owner.incarnation, connection: owner.connection }
 }
 
-/** The bytes of a will are views into the CONNECT packet. */
+/** Copies a will, because its bytes are views into the CONNECT packet. */
 function copyWill({ message, delaySeconds }: Will): Will {
   const { payload, properties } = message
   return {

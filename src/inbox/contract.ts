@@ -4,47 +4,56 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 
 /**
- * What `inbox` promises to the front end: persistent sessions, their queues, their state in flight, and wills.
+ * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.
  *
- * One session has one owner at a time: an attachment (connection id) fenced by the session's incarnation. Every call of
- * an attachment that was taken over fails with CONFLICT. Each mutation resolves when it is committed.
+ * A session has one owner at a time: the attached connection, identified together with the session's incarnation. After
+ * a takeover, every call by the former owner fails with CONFLICT. Each mutation resolves when it is committed.
  */
 export interface Inbox {
   /**
-   * The session of a client id as committed; null where there is none.
+   * Returns the committed state of a client id's session, or null if there is none.
    * @param willPending called if a will of the client id is being published: see {@link whenWillPublished}
    */
   head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null>
   /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
   whenWillPublished(key: InboxKey, msMax: number): Promise<void>
   /**
-   * Creates, resumes or replaces the session and makes `connection` its owner, in one step (compare and set on the
-   * incarnation). With `cleanStart` the old session is gone, with queue, subscriptions and will: the answer carries
-   * its filters, so that the caller takes the routes back. The will is committed by the time this resolves.
+   * Atomically creates, resumes or replaces the session and makes `connection` its owner. `cleanStart` deletes the old
+   * session with its queue, subscriptions and will, and the result lists its filters so that the caller can remove
+   * their routes. The new will is committed by the time this resolves.
    */
   attach(request: AttachRequest): Promise<Attached>
   /**
-   * Resolves when a session of that client id may be attached here; rejects with UNAVAILABLE where its range gives this
-   * node no lease within `msMax`.
+   * Resolves when this node may attach the client id's session. Rejects with UNAVAILABLE if the session's range does
+   * not grant this node a lease within `msMax`.
    */
   ready(key: InboxKey, msMax: number): Promise<void>
-  /** The connection ended. Idempotent; CONFLICT where another connection owns the session by now. */
+  /**
+   * Detaches the session after its connection has ended. Idempotent. Fails with CONFLICT if another connection now owns
+   * the session.
+   */
   detach(request: DetachRequest): Promise<void>
-  /** Ends a session for good. Fires nothing. Resolves false where there was none. */
+  /** Deletes a session without publishing its will. Resolves to false if there was none. */
   remove(key: InboxKey, incarnation?: number): Promise<boolean>
-  /** As if its expiry had come, where nobody has had it since `sinceMs`. Resolves false where somebody has. */
+  /**
+   * Expires a session early if it has been offline since `sinceMs`. Resolves to false if a client has connected since
+   * then.
+   */
   expire(key: InboxKey, incarnation: number, sinceMs: number): Promise<boolean>
 
-  /** Writes filters into the session's list, marked pending until {@link confirm}. Replaces options of known ones. */
+  /**
+   * Stores subscriptions in the session, marked pending until {@link confirm}. The options of existing filters are
+   * replaced.
+   */
   subscribe(owner: Owner, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
-  /** Marks filters as complete. Awaited by nobody. */
+  /** Clears the pending mark of subscriptions, in the background. */
   confirm(owner: Owner, filters: readonly string[]): void
-  /** Removes filters from the list; false for those that were not in it. */
+  /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
   unsubscribe(owner: Owner, filters: readonly string[]): Promise<boolean[]>
 
   /**
-   * Puts a message into many queues; all inserts of a turn share entries, the payload is stored once a log entry.
-   * `done` is called once, when all of them are committed: results in the order of `targets`.
+   * Appends a message to many queues. The inserts of one event loop turn share log entries, and each log entry stores
+   * the payload once. `done` is called once, when all are committed, with the results in the order of `targets`.
    */
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
 
@@ -52,34 +61,37 @@ export interface Inbox {
   whenSent(done: () => void): void
 
   /**
-   * Starts pushing the session's queue to its owner, from the oldest entry not yet acknowledged. At most `credit`
-   * entries are outstanding (pushed and not acknowledged).
+   * Starts pushing the session's queue to its owner, from the oldest unacknowledged entry. At most `credit` entries are
+   * in flight (pushed but not acknowledged).
    */
   open(owner: Owner, options: FeedOptions, sink: FeedSink): Feed
 
   /**
-   * A publish of QoS 2 by this session: stores {packet id -> publish number} before the message is routed. `digest` of the
-   * message where it comes with DUP; null: it comes for the first time.
+   * Records a QoS 2 publish from this session's client before it is routed, by binding its packet id to a publish
+   * number. `digest` is the message's digest if DUP is set, and null for a first transmission.
    */
   receive(owner: Owner, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
-   * The client is told that the publish failed, though some may have it. Where it does not hear that, and sends the same
-   * message again, it comes under the same number; anything else is another publish.
+   * Records that a QoS 2 publish was rejected, although some subscribers may have received it. If the client misses the
+   * rejection and resends the same message, it gets the same publish number. Any other message counts as a new publish.
    */
   refuse(owner: Owner, packetId: number, digest: number): Promise<void>
-  /** PUBREL came: the packet id is free again. Resolves when committed; unknown ids resolve false. */
+  /** Frees a packet id after PUBREL. Resolves when committed, to false if the id is unknown. */
   release(owner: Owner, packetId: number): Promise<boolean>
 
   /**
-   * Shared groups: `member` joins or leaves the group's inbox, which lives as long as it has a persistent member. The group
-   * keeps to the limits that were given last; who joins again changes nothing else.
+   * Adds `member` to a shared group's inbox, which exists as long as it has a persistent member. The group uses the
+   * most recently given limits. Apart from that, joining again has no effect.
    */
   joinGroup(group: GroupKey, member: Owner, options: SubscriptionOptions, limits: InboxLimits): Promise<GroupJoined>
-  /** With `incarnation`, a newer session of this client id stays. */
+  /**
+   * Removes `member` from a shared group. If `incarnation` is given, a newer session of the same client id is not
+   * removed.
+   */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
-   * As {@link open}, for the entries of a group that are assigned to this member. A connection that has one open gets it
-   * again: what the client has and did not acknowledge stays with it.
+   * Like {@link open}, for the group entries that are assigned to this member. If the connection already has a feed for
+   * the group, that feed is returned and keeps its unacknowledged entries.
    */
   openGroup(group: GroupKey, member: Owner, options: FeedOptions, sink: FeedSink): Feed
   /**
@@ -91,24 +103,28 @@ export interface Inbox {
   /** True once every node supports {@link openTransient}. */
   readonly acceptsTransientMembers: boolean
 
-  /** Stored sessions, page by page, in the order of their keys. */
+  /** Lists stored sessions page by page, in key order. */
   list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }>
-  /** The filters in a session's list; none where there is no such session. */
+  /** Returns a session's subscriptions, or an empty list if the session does not exist. */
   subscriptions(key: InboxKey): Promise<InboxSubscription[]>
-  /** Whether anybody is there for what comes into an inbox, a group's own too. */
+  /** Whether a session, or any member of a group's inbox, is connected. */
   isOnline(key: InboxKey, incarnation: number): Promise<boolean>
-  /** What waits in an inbox, a group's own too; null where there is none. */
+  /** Returns the queue size of a session or group inbox, or null if the inbox does not exist. */
   queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null>
-  /** Starts the timed work (expiry, wills). Wills that are due go to `publisher`, once. */
+  /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
-  /** What a connection that owns a session looks at before it acts on what has come. */
+  /** The node lease state, which a connection that owns a session must check before it processes input. */
   readonly lease: LeaseWatch
   /**
-   * All sessions were given up, for this node stops: nobody need hold it for gone. Resolves when the wills that it publishes are
-   * out, or after `msMax`: then they come again. Before {@link close}.
+   * Releases this node's leases at shutdown, after all sessions have been detached, so that it need not be fenced.
+   * Resolves when the wills in flight are published, or after `msMax`; unfinished wills are retried later. Call it
+   * before {@link close}.
    */
   leave(msMax: number): Promise<void>
-  /** @param led what is stored is counted in these ranges alone: others count it where they lead. Absent: in all that are here */
+  /**
+   * @param led count stored data only in these ranges, so that each range is counted once, by its leader; default: all
+   * local ranges
+   */
   stats(led?: ReadonlySet<string>): InboxStats
   close(): Promise<void>
 }
@@ -118,25 +134,30 @@ export interface InboxKey {
   inbox: InboxId
 }
 
-/** Which stored sessions are asked for. */
+/** Selects a page of stored sessions. */
 export interface InboxPage {
-  /** Only those behind it. */
+  /** Start after this client id. */
   after?: InboxId
-  /** At most so many; fewer where many were looked at that are not asked for. */
+  /** Maximum number of results. A page may be shorter if many scanned sessions did not match. */
   limit: number
   prefix?: string
-  /** True: only those that nobody is attached to. */
+  /** If true, only offline sessions are listed. */
   detached?: boolean
 }
 
-/** An attachment: whoever names an older incarnation or another connection gets CONFLICT. */
+/** A connection's handle on its session. A call with an older incarnation or another connection fails with CONFLICT. */
 export interface Owner extends InboxKey {
   incarnation: number
-  /** Unique for ever: node incarnation and a counter. {@link NO_CONNECTION}: for its filter list, while nobody is attached. */
+  /**
+   * A connection id that is never reused: the node incarnation and a counter. {@link NO_CONNECTION} is used to edit the
+   * subscriptions of an offline session.
+   */
   connection: string
-  /** Rises with each attach of the session, given by it: the groups of the session know a stale owner by it. */
+  /** Counts the attaches of the session. Shared groups use it to recognize a former owner. */
   attachment?: number
-  /** The last sequence of its queue when it attached: what it inserts itself comes behind. Absent: not known. */
+  /**
+   * The queue's last sequence at the time of the attach, if known. Entries that this connection inserts come after it.
+   */
   tailAtAttach?: number
 }
 
@@ -145,55 +166,60 @@ export interface AttachRequest extends InboxKey {
   /** Node that holds the connection. */
   node: string
   cleanStart: boolean
-  /** Session expiry interval in seconds; 0 = ends with the connection; 0xFFFFFFFF = never. */
+  /** Session expiry interval in seconds. 0 ends the session with the connection, and 0xFFFFFFFF means never. */
   expirySeconds: number
-  /** Null = no will. Replaces the will of the connection before. */
+  /** Replaces the previous connection's will. Null if there is no will. */
   will: Will | null
-  /** For lists and events. */
+  /** Client details for listings and events. */
   client: { user: string; address: string; protocol: 3 | 4 | 5 }
   limits: InboxLimits
-  /** The node may not act on the session any more: the connection is to be closed, now. */
+  /** Called when the node has lost its right to the session. The connection must be closed immediately. */
   lost?: () => void
   /** Called with true when the lease is overdue: nothing may be read or written until it is called with false. */
   suspend?: (isSuspended: boolean) => void
-  /** Aborted when the client leaves: then nobody waits for the session any more, and others get it. Fails with CANCELLED. */
+  /**
+   * Aborted when the client disconnects. The attach then fails with CANCELLED, so that another connection can get the
+   * session.
+   */
   left?: AbortSignal
-  /** What the CONNECT has waited for other nodes already, in ms: its range has so much less time. Default 0. */
+  /** Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the deadline. Default 0. */
   waitedMs?: number
 }
 
 export interface Will {
   message: Message
-  /** Will delay interval in seconds; the session's end fires it earlier. */
+  /** Will delay interval in seconds. The will is published earlier if the session ends first. */
   delaySeconds: number
 }
 
 export interface InboxLimits {
-  /** Most queued entries. */
+  /** Maximum number of queued messages. */
   messagesMax: number
-  /** Most queued bytes. */
+  /** Maximum size of the queue in bytes. */
   bytesMax: number
-  /** Which entry gives way at the limit; never one in flight. */
+  /** Which entry is dropped when the queue is full. An entry in flight is never dropped. */
   dropPolicy: 'oldest' | 'newest'
-  /** True: QoS 0 messages wait too while nobody is attached. Default false: they are dropped. */
+  /** If true, QoS 0 messages are queued while the client is offline. By default they are dropped. */
   queueQos0?: boolean
   filtersMax: number
-  /** Of a shared group that the session joins: persistent sessions in it; 0 or absent = any number. */
+  /** Maximum persistent members of a shared group that the session joins. 0 or absent means no limit. */
   groupMembersMax?: number
 }
 
 export interface Attached {
   owner: Owner
   sessionPresent: boolean
-  /** Subscriptions of the resumed session; with `pending` those whose route may be missing. */
+  /** The subscriptions of the resumed session. Those marked `pending` may have no route yet. */
   subscriptions: InboxSubscription[]
-  /** The shared groups among them. */
+  /** The shared groups among those subscriptions. */
   groups: GroupKey[]
   /** QoS 2 packet ids received from this client and not released. */
   received: { packetId: number; number: number }[]
-  /** Of a session that clean start ended, or that had expired: its filters and incarnation, to take routes back. */
+  /** The previous session, if it had expired or Clean Start ended it. The caller removes its routes. */
   ended: { incarnation: number; subscriptions: InboxSubscription[]; groups: GroupKey[] } | null
-  /** Connection and node of the owner before, where it had not detached: to be closed with 0x8E. */
+  /**
+   * The previous owner, if it was still attached. It must be disconnected with reason code 0x8E (Session taken over).
+   */
   previous: { connection: string; node: string } | null
   /** Set if the will of an earlier connection is being published: see {@link Inbox.whenWillPublished}. */
   willPending?: true
@@ -201,46 +227,52 @@ export interface Attached {
 
 export interface DetachRequest {
   owner: Owner
-  /** Session expiry as changed by DISCONNECT; null = unchanged. */
+  /** The session expiry interval from DISCONNECT, or null to leave it unchanged. */
   expirySeconds: number | null
-  /** True = DISCONNECT with 0x00: the will is discarded. False: it fires after its delay. */
+  /**
+   * True after DISCONNECT with reason code 0x00, which discards the will. Otherwise the will is published after its
+   * delay.
+   */
   discardWill: boolean
-  /** Sequence of the last entry that was pushed into the socket: later ones were never sent (DUP=0 on resume). */
+  /** Sequence of the last entry written to the socket. Later entries were never sent, so they get DUP=0 on resume. */
   sentUpTo: number
 }
 
 export interface InboxSubscription {
-  /** As the client gave it, with `$share/...` where shared. */
+  /** The filter as the client sent it, including any `$share/...` prefix. */
   filter: string
   options: SubscriptionOptions
-  /** True until its route is made, and it has been sent what was retained: after a crash in between both are done again. */
+  /**
+   * True until the route is added and the retained messages are sent. If the node crashes before that, both steps are
+   * repeated.
+   */
   pending: boolean
 }
 
 export type SubscribeOutcome = 'new' | 'replaced' | 'quota'
 
 export interface Insert {
-  /** The inbox keeps it: neither it nor its bytes change after the call. */
+  /** The inbox keeps a reference, so neither the message nor its bytes may change after the call. */
   message: Message
   targets: readonly InsertTarget[]
-  /** Set for a QoS 2 publish of a persistent session, and for a will: a repetition is dropped. */
+  /** Set for wills and for QoS 2 publishes of a persistent session, so that duplicates are dropped. */
   dedup: Dedup | null
   /**
-   * Called once where the insert succeeds: when a majority of each range has received it, if only in memory; at the latest
-   * before `done`.
+   * Called once for a successful insert, when a majority of each range's replicas has received it, possibly only in
+   * memory. Always called before `done`.
    */
   received?: (() => void) | undefined
   /** Called before `done`, for each QoS 0 target whose message is forwarded to another node. */
   sentTo?: ((node: string) => void) | undefined
 }
 
-/** Names a publish for ever; a {@link PublishNumber} may be given as it is. */
+/** Identifies a publish permanently, for deduplication. The fields of a {@link PublishNumber} can be used directly. */
 export interface Dedup {
   publisher: InboxId
   number: number
   /**
-   * No publish with a lower number comes again: what is kept of them may go. Without it the last 1,024 numbers are
-   * kept for each publisher.
+   * The publisher will never repeat a number below this one, so their records can be dropped. Without a floor, the last
+   * 1,024 numbers of each publisher are kept.
    */
   floor?: number
 }
@@ -248,53 +280,58 @@ export interface Dedup {
 export interface InsertTarget {
   inbox: InboxId
   incarnation: number
-  /** min(message, subscription). */
+  /** The lower of the message's QoS and the subscription's QoS. */
   qos: QoS
   retain: boolean
-  /** It stood retained when the session subscribed. Default false: it was published since. */
+  /** True for a retained message that is sent because of a new subscription. Default false: a live publish. */
   standing?: boolean
   subscriptionIds: readonly number[]
 }
 
-/** `absent`: no such session or a newer one: the route is stale. `dropped`: full, and the policy chose this one. */
+/**
+ * `absent`: the session is gone or has a newer incarnation, so the route is stale. `dropped`: the queue is full and the
+ * drop policy chose this message.
+ */
 export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated'
 
 export interface FeedOptions {
-  /** Most entries outstanding; at most 32,767. */
+  /** Maximum entries in flight, up to 32,767. */
   credit: number
-  /** Most bytes outstanding; one entry may go beyond it. */
+  /** Maximum bytes in flight. The last entry may exceed it. */
   bytesMax: number
   /**
-   * For groups: gives packet ids above 32,767. With it an entry of QoS 2 gets its id, committed, before it is pushed:
-   * so delivery is completed with the same id after a resume [MQTT-4.8.2-4], and goes to nobody else [MQTT-4.8.2-5].
-   * Entries pushed after a resume carry ids that were taken before: the front end must not give them to others. An id,
-   * such a one too, is in use until `free` is called with it: its acknowledgement alone does not free it.
+   * For groups: allocates packet ids above 32,767. A QoS 2 entry's id is committed before the entry is pushed, so its
+   * delivery is completed with the same id after a resume [MQTT-4.8.2-4] and it goes to no other member [MQTT-4.8.2-5].
+   *
+   * Entries pushed after a resume carry ids that were allocated earlier, which the MQTT layer must reserve. Every id
+   * stays in use until `free` is called with it; an acknowledgement alone does not free it.
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
-   * For groups: how long the client may acknowledge nothing of what it has, in milliseconds. Then others get that, and what
-   * would be its own, until it acknowledges something. 0 or absent: any time. It may change.
+   * For groups: how long in ms the client may go without acknowledging any message in flight. After that, its messages
+   * go to other members until it acknowledges one. 0 or absent means no limit. The value may change while the feed is
+   * open.
    */
   readonly silenceMs?: number
-  /** For groups: the session is not in the group, or the group's queue has ended, and nothing more comes. */
+  /** For groups: called if the session is not a member, or the group's queue has ended. No more entries follow. */
   absent?: () => void
   /** For transient members of groups: the options that are applied to each entry. */
   subscription?: () => SubscriptionOptions
 }
 
-/** One entry of a queue as it goes to the client. */
+/** A queue entry, ready for delivery to the client. */
 export interface FeedEntry {
   sequence: number
   /**
-   * The packet id: the same on every resume. From 1 to 32,767 for the session's own queue (1 + sequence mod 32,767);
-   * the front end uses 32,768 to 65,535 for what does not come from the queue. 0 for QoS 0, and for entries of a
-   * group: the front end takes an id then (see {@link FeedOptions.packetIds}).
+   * The packet id, which is the same after every resume. The session's own queue uses 1 to 32,767 (1 + sequence mod
+   * 32,767), and the MQTT layer uses 32,768 to 65,535 for all other messages. It is 0 for QoS 0, and for group entries
+   * that still need an id from the MQTT layer (see {@link FeedOptions.packetIds}).
    */
   packetId: number
   qos: QoS
-  /** True where it may have been sent before. */
+  /** True if the entry may have been sent before. */
   dup: boolean
-  /** True: PUBREC came already; `message` is null and PUBREL is owed. */
+  /** True if PUBREC has already been received. `message` is then null, and PUBREL must be sent. */
   released: boolean
   message: Message | null
   retain: boolean
@@ -303,31 +340,35 @@ export interface FeedEntry {
   subscriptionIds: readonly number[]
 }
 
-/** Owned by the connection. Never called from inside a call of {@link Feed}. */
+/** The connection's end of a feed. Its methods are never called synchronously from a {@link Feed} method. */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
-  /** Another connection took the session, or the session ended: nothing more comes. */
+  /** Called when the session was taken over or has ended. No more entries follow. */
   lost(reason: 'taken-over' | 'expired' | 'removed' | 'closed'): void
 }
 
 export interface Feed {
-  /** QoS 1: PUBACK; QoS 2 after PUBCOMP: trimmed lazily, awaited by nobody. Gives credit back. */
+  /**
+   * Acknowledges an entry after PUBACK or PUBCOMP and returns its credit. The entry is deleted later, in the
+   * background.
+   */
   acknowledge(sequence: number): void
   /**
-   * QoS 2: PUBREC with success. `done` when the marker is committed: only then may PUBREL leave. Tried until then, or
-   * until the feed is closed. `packetId` is kept with the marker, for a group's entry whose id the front end chose.
+   * Records a successful PUBREC. PUBREL may be sent only after `done`, which is called once the marker is committed.
+   * The write is retried until it succeeds or the feed closes. `packetId` is stored with the marker, for group entries
+   * whose id the MQTT layer chose.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
   /** For groups: calls back when the queue has registered the member, or the feed has closed. */
   whenOpen?(done: () => void): void
-  /** Nothing more is pushed. Entries of a group that were not sent to the end go to other members. */
+  /** Stops the feed. Group entries whose delivery is incomplete go to other members. */
   close(): void
 }
 
 export interface PublishNumber {
-  /** Grows with every new QoS 2 publish of the session. */
+  /** Increases with each new QoS 2 publish of the session. */
   number: number
-  /** True where the packet id was known: the PUBLISH is a repetition. */
+  /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /** For {@link Dedup.floor}. */
   floor: number
@@ -336,58 +377,60 @@ export interface PublishNumber {
 export interface GroupKey {
   tenant: TenantId
   group: string
-  /** Without the prefix. */
+  /** The filter without the `$share/group/` prefix. */
   filter: string
   ordered: boolean
 }
 
 export interface GroupJoined {
-  /** The group's own inbox, for its route. */
+  /** The group's inbox, which is the receiver of its route. */
   inbox: InboxId
   incarnation: number
-  /** True where this call created it: the caller adds the route. */
+  /** True if this call created the group's inbox. The caller then adds the route. */
   created: boolean
 }
 
 export interface GroupLeft {
-  /** Set where the last persistent member left: the caller removes the route of this inbox. */
+  /** Set if the group's inbox ended with this member. The caller then removes its route. */
   ended: { inbox: InboxId; incarnation: number } | null
 }
 
 export interface InboxHead extends InboxKey {
   incarnation: number
-  /** Null while nobody is attached. */
+  /** Null while the session is offline. */
   connection: string | null
   node: string | null
-  /** Of its last connection. */
+  /** User, address and protocol version of the most recent connection. */
   user: string
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** Ms since 1970; null while attached. */
+  /** Unix time in ms, or null while attached. */
   detachedAtMs: number | null
   subscriptions: number
   queuedMessages: number
   queuedBytes: number
 }
 
-/** Whose will it is. */
+/** The client that a will belongs to. */
 export interface WillOwner extends InboxKey {
   /**
-   * As of the client's last connection. Null: nobody need judge it, as its connection was lost just now, or it is published
-   * again.
+   * The user of the client's last connection, whose permission to publish must be checked. Null if no check is needed:
+   * it was just made when the connection was lost, or this is a retry.
    */
   user: string | null
 }
 
-/** Declared here, implemented by the composition root: routes a will as any publish. */
+/** Callbacks from the inbox service to the rest of the node: publishing wills, removing routes and reporting drops. */
 export interface WillPublisher {
   /**
-   * Resolves when the will is in every inbox and retained where it asks for that. After a crash in between it is called
-   * again with the same message and `dedup`: inboxes then drop the repetition.
+   * Routes a will like any publish. Resolves when it is in every inbox, and retained if requested. After a crash it is
+   * called again with the same message and `dedup`, so inboxes drop the duplicate.
    */
   publishWill(owner: WillOwner, message: Message, dedup: Dedup): Promise<void>
-  /** A session ended by expiry, at its detach or by {@link Inbox.remove}: its routes go. */
+  /**
+   * Removes the routes of a session that expired, ended with its connection, or was deleted by {@link Inbox.remove}.
+   */
   sessionEnded(
     key: InboxKey,
     incarnation: number,
@@ -395,42 +438,45 @@ export interface WillPublisher {
     groups: readonly GroupKey[],
     reason: 'expired' | 'removed',
   ): void
-  /** A session has ended, and is still in a group: it goes, and with the last member the group's route. */
+  /**
+   * Removes an ended session from a group that still lists it. If it was the last member, the group's route is removed
+   * too.
+   */
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
-  /** A node is held for gone, with all its incarnations up to this one: its own routes are to be taken back. */
+  /** Removes the routes of a fenced node, for all of its incarnations up to this one. */
   nodeGone(node: string, incarnation: number): Promise<void>
-  /** This node begins anew, with this incarnation: resolves when all its own routes are made again. */
+  /** Called when this node continues under a new incarnation. Resolves when all of its routes have been added again. */
   renewed(incarnation: number): Promise<void>
   /**
-   * Entries were dropped: an event and a counter. `full-newest`: new ones, as their publisher's node is told too. `offline`: of
-   * QoS 0, on their way to a session on another node.
+   * Reports dropped messages as an event and a metric. `full-newest`: new messages were rejected, which the publisher's
+   * node also learns. `offline`: QoS 0 messages could not be forwarded to a session on another node.
    */
-  dropped(key: InboxKey, reason: DropWord, count: number): void
+  dropped(key: InboxKey, reason: DropCause, count: number): void
 }
 
-type DropWord = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | 'offline'
+type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | 'offline'
 
-/** What tenants have in some ranges of sessions. */
+/** Per-tenant usage of the `inbox` ranges. */
 export interface StoredTenants {
-  /** Tenants that have more or less there than when it was asked last. */
+  /** Returns the tenants whose usage in these ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
-  /** In the ranges that {@link changes} was told last. */
+  /** Returns a tenant's usage in the ranges last passed to {@link changes}. */
   of(tenant: TenantId): TenantStored
   /**
-   * For figures: the first tenants by name, the others in sum as `(other)`.
-   * @param ranges absent: all
+   * Returns usage for metrics: up to `tenantsMax` tenants by name, and the rest summed as `(other)`.
+   * @param ranges the ranges to count; default: all
    */
   named(tenantsMax: number, ranges?: ReadonlySet<string>): ReadonlyMap<string, TenantStored>
 }
 
-/** What a tenant has in ranges of sessions. */
+/** One tenant's usage of the `inbox` ranges. */
 export interface TenantStored {
   sessions: number
   attached: number
   messages: number
   bytes: number
   subscriptions: number
-  /** Sessions in shared groups, once for each group. */
+  /** Shared group memberships. A session counts once for each group. */
   members: number
 }
 
@@ -442,20 +488,23 @@ export interface InboxStats {
   inserts: number
   drops: number
   willsFired: number
-  /** Feeds here that another node tells of, and inboxes that this node tells others of. */
+  /**
+   * `watching`: local feeds that get their updates from another node. `watched`: inboxes whose updates this node sends
+   * to other nodes.
+   */
   watching: number
   watched: number
   /** Entries pushed to feeds of other nodes. */
   pushed: number
-  /** Messages about feeds that could not be read. */
+  /** Feed messages from other nodes that could not be decoded. */
   malformed: number
   /** Node leases that this node holds, one for each range. */
   leasesHeld: number
-  /** Connections closed because a lease ended, or this node was held for gone. */
+  /** Connections closed because a lease expired or this node was fenced. */
   leaseClosed: number
-  /** How often this node found itself held for gone. */
+  /** Number of times that this node found that it had been fenced. */
   selfFenced: number
-  /** Of the ranges that this node led: nodes held for gone, and sessions detached therefore. */
+  /** Nodes fenced in the ranges that this node led, and the sessions detached as a result. */
   fences: number
   fencedSessions: number
 }

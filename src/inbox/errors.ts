@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { InboxKey } from './contract.ts'
 
-/** Somebody else owns the session, or it is gone. */
+/** The error for a call on a session that has ended or that another connection owns. */
 export function conflict({ tenant, inbox }: InboxKey): BrokerError {
   return new BrokerError(
     'CONFLICT',

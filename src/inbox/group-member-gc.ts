@@ -20,9 +20,9 @@ import {
   withKind,
 } from './store/schema.ts'
 
-/** How often all groups are gone through: each time, one short read a member. */
+/** Interval between scans of all groups. A scan costs one short read per member. */
 const CHECK_MS = 5 * 60_000
-/** Groups, or tenants without one, that are passed at a time: about 1 ms of reads. */
+/** Number of groups, or tenants without groups, scanned per slice: about 1 ms of reads. */
 const SLICE = 64
 
 /** A range that this node leads. */
@@ -33,18 +33,18 @@ export interface LedRange {
 
 export interface LostMembersOptions {
   clock: Clock
-  /** Runs a callback after what runs now. */
+  /** Runs a callback after the current task. */
   defer: (callback: () => void) => void
   ranges: InboxRanges
   led: () => readonly LedRange[]
-  /** The session has ended, or does not subscribe to the group any more, and the group has it still. */
+  /** Called for a member whose session has ended or no longer subscribes to the group. */
   found: (session: InboxKey, incarnation: number, group: GroupKey) => Promise<void>
 }
 
 /**
- * Finds members of shared groups that are none any more. Who ends a session, and the client's node at UNSUBSCRIBE, takes them out
- * just after: where that one crashes, or does not reach the group, nobody else has heard of it, and what the group keeps for such
- * a member waits for ever.
+ * Finds stale members of shared groups. A member is normally removed right after its session ends or unsubscribes. If
+ * the responsible node crashes or cannot reach the group, nothing else would remove the member, and the messages kept
+ * for it would never be delivered.
  */
 export class LostMembers {
   readonly #options: LostMembersOptions
@@ -57,7 +57,7 @@ export class LostMembers {
 
   start(): void {
     this.#stop = this.#options.clock.after(CHECK_MS, () => {
-      // A range may be closed meanwhile.
+      // Ignore errors: a range may close during the scan.
       void this.#check()
         .catch(() => {})
         .finally(() => this.#stopped || this.start())
@@ -73,7 +73,7 @@ export class LostMembers {
     for (const { bounds, reader } of this.#options.led()) {
       for (let rest: Bounds | null = bounds; rest !== null && !this.#stopped; ) {
         const { groups, next } = groupsIn(reader, rest)
-        // What cannot be reached now is looked at the next time.
+        // A group that cannot be checked now is checked in the next scan.
         for (const start of groups) await this.#checkGroup(start, reader).catch(() => {})
         rest = next === null ? null : { ...bounds, start: next }
         await new Promise<void>((resolve) => this.#options.defer(resolve))
@@ -97,7 +97,7 @@ export class LostMembers {
     const key = inboxStart(session.tenant, session.inbox)
     const head = (await ranges.query(key, { type: 'head', key })) as InboxHead | null
     if (head === null || head.incarnation > incarnation) return false
-    // Who is there has the group open, and so subscribes to it. Of the others their list tells.
+    // A connected member with an open feed is subscribed. For other members, check the stored subscriptions.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
       Answer,
@@ -107,7 +107,10 @@ export class LostMembers {
   }
 }
 
-/** The next ones, and where to go on. A tenant's groups stand before its sessions, which are passed. */
+/**
+ * Returns the next slice of groups and the key to continue from. A tenant's groups sort before its sessions, which are
+ * skipped.
+ */
 function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buffer | null } {
   const groups: Buffer[] = []
   const cursor = reader.cursor(bounds)
@@ -116,7 +119,7 @@ function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buf
     for (let left = SLICE; more; left--) {
       const own = startOf(cursor.key)
       if (own === null) {
-        more = cursor.seek(ownEnd(undefined)) // the first range's own records
+        more = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
         continue
       }
       const start = Buffer.from(own)

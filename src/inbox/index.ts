@@ -22,28 +22,28 @@ export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 export interface InboxOptions {
-  /** Opens the ranges of `inbox` in the node's store; the observer must hear of them before this returns. */
+  /** Opens the `inbox` ranges in the node's store. It must report them to the observer before it returns. */
   serve: (
     coprocessor: InboxCoprocessor,
     observer: RangeObserver<Effect>,
     serving: { commandBytes: (command: Command) => number; watch: WatchReplicas },
   ) => InboxRanges
   clock: Clock
-  /** Runs a callback after what runs now: a turn of the loop. */
+  /** Runs a callback in the next event loop turn. */
   defer: (callback: () => void) => void
   log: Logger
   /** Host id of this node. */
   node: string
-  /** Absent: there are none, and never will be. */
+  /** Absent on a standalone node. */
   others?: OtherInboxes | undefined
   incarnations: Incarnations
-  /** Default: nobody else is, nor ever was. */
+  /** By default, the node is treated as the only one that its cluster has ever had. */
   leases?: LeasePorts | undefined
   /** Whether a feature gate is open. Default: none is. */
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
-const ALONE: LeasePorts = {
+const STANDALONE: LeasePorts = {
   landscape: () => [],
   send: () => {},
   attach: () => {},
@@ -52,9 +52,9 @@ const ALONE: LeasePorts = {
   refusesConnections: async () => false,
 }
 
-/** The `inbox` service of one node: its ranges, its feeds, its client. */
+/** Creates the `inbox` service of one node: its ranges, feeds and client. */
 export function createInbox(options: InboxOptions): Inbox & { readonly stored: StoredTenants } {
-  const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = ALONE } = options
+  const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
     ...{ node, incarnations, clock, defer, log, ports },

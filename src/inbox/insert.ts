@@ -1,7 +1,7 @@
 /**
- * Inserts of a message into many inboxes.
+ * Inserts a message into many inboxes.
  *
- * Hot path: one command and one callback for each target, nothing else (bench: `insert`).
+ * Hot path: allocates only one command and one callback per target (bench: `insert`).
  */
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
@@ -12,7 +12,7 @@ import { inboxStart } from './store/schema.ts'
 
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 
-/** QoS 0, which goes past the log: returns the result, or null where `later` is called with it. */
+/** Delivers a QoS 0 message without a log entry. Returns the result, or null if `later` will be called with it. */
 export type PassOn = (
   target: InsertTarget,
   later: (error: Error | null, result: InsertResult | null) => void,
@@ -38,7 +38,7 @@ export function insertAll(ranges: InsertLog, tenant: TenantId, insert: Insert, p
     return
   }
   const options = received && whenAllReceived(targets, received)
-  const open = new OpenInsert(targets.length, (error, results) => {
+  const open = new PendingInsert(targets.length, (error, results) => {
     done(error, results)
     if (error !== null) ranges.failed?.(tenant, insert.message, error)
   })
@@ -55,7 +55,7 @@ export function insertAll(ranges: InsertLog, tenant: TenantId, insert: Insert, p
   open.settle(-1, null, null)
 }
 
-/** For the commands of these targets; those of QoS 0 have none. */
+/** Returns options that call `received` once the inserts of all QoS 1 and 2 targets have been received. */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
   const settle = () => {
@@ -66,7 +66,7 @@ function whenAllReceived(targets: readonly InsertTarget[], received: () => void)
   return { received: settle }
 }
 
-/** Keys of inboxes that were lately inserted into, by tenant and inbox: made once, held once. */
+/** Cache of encoded keys of recently used inboxes, by tenant and inbox. */
 const keys = new Map<TenantId, Map<InboxId, Buffer>>()
 const KEYS_MAX = 65_536
 let keysCount = 0
@@ -80,7 +80,7 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
     if (keys.size === 0) keysCount = 0
     keys.set(tenant, (own = new Map()))
   }
-  // Not of the pool: it stays.
+  // Copy the key out of Node's buffer pool, because it is long-lived and would pin a whole pool chunk.
   const key = Buffer.from(new Uint8Array(inboxStart(tenant, inbox)).buffer)
   own.set(inbox, key)
   keysCount++
@@ -102,10 +102,11 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Counts the targets that are not settled, and one for the loop over them. The first error ends it: other ranges may take their
- * time, and what is published meanwhile must not go before what failed.
+ * Collects the results of a multi-target insert. The pending count has one extra for the loop that starts the inserts.
+ * The first error fails the insert immediately: other ranges may be slow, and later publishes must not overtake the
+ * failed one.
  */
-class OpenInsert {
+class PendingInsert {
   readonly #results: InsertResult[]
   readonly #done: InsertDone
   #open: number

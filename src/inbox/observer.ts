@@ -14,53 +14,56 @@ import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, Wil
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { StoredBook, StoredCount } from './tenant-usage.ts'
 
-/** Effects that come before {@link InboxObserver.start}; a will among those that found no room comes again. */
+/** Maximum effects buffered before {@link InboxObserver.start}. A will that does not fit is retried by its timer. */
 const EARLY_MAX = 10_000
 
 type StoredStats = Omit<
   InboxStats,
   'watching' | 'leasesHeld' | 'leaseClosed' | 'selfFenced' | 'fences' | 'fencedSessions'
 >
-/** Never rejects. */
+/** Records that a will has been published. Never rejects. */
 type Confirm = (key: Uint8Array, number: number) => Promise<void>
 type Claim = Extract<News, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
-/** The node's side of the inbox ranges: hands what was applied to the feeds that are open here, and to the world. */
+/**
+ * Receives the effects of applied `inbox` log entries. It passes them to the local feeds and, on the leader, to the
+ * will publisher.
+ */
 export class InboxObserver implements RangeObserver<Effect> {
-  /** By `nameOf(start)`. */
+  /** Session feeds, by `nameOf(start)`. */
   readonly feeds = new Map<string, QueueFeed>()
-  /** The feeds of members, by group's name. */
+  /** Group member feeds, by group name. */
   readonly groups = new Map<string, GroupFeed[]>()
-  /** The same by the member's session. */
+  /** The same group member feeds, by the member's session. */
   readonly members = new Map<string, MemberGate<GroupFeed>>()
   readonly stored = new StoredBook()
-  /** Wills that are being published, until that is confirmed: else they come again. */
+  /** Wills whose publication is in flight. A will that is not confirmed is published again. */
   readonly wills = new UnderWay()
-  /** What is being counted of it. */
+  /** Usage scans in progress. */
   #counts: StoredCount[] = []
   #inserts = 0
   #drops = 0
   #wills = 0
   readonly #log: Logger
   readonly #defer: (callback: () => void) => void
-  /** What is open here, by id. */
+  /** The ranges that are open on this node, by id. */
   readonly #open = new Map<string, RangeDescriptor>()
   /** Ids of the open ranges that have a replica on another node. */
   readonly #replicated = new Set<string>()
   readonly #readers = new Map<string, Reader>()
-  #host: FeedHost | null = null
-  #source: FeedSource | null = null
+  #scheduler: FeedHost | null = null
+  #watchServer: FeedSource | null = null
   #publisher: WillPublisher | null = null
   #confirm: Confirm = async () => {}
-  /** A session that was attached is free. */
+  /** Called when a session has been detached. */
   freed: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
   #early: LeaderEffect[] = []
   readonly #firing = new Set<string>()
 
-  /** @param defer runs a callback after what runs now */
+  /** @param defer runs a callback after the current task */
   constructor(log: Logger, defer: (callback: () => void) => void) {
     this.#log = log
     this.#defer = defer
@@ -71,17 +74,17 @@ export class InboxObserver implements RangeObserver<Effect> {
     return this.#replicated.size === 0
   }
 
-  /** The one of this very attachment. */
+  /** Returns the session feed of exactly this connection, if it is open. */
   feedOf(owner: Owner): QueueFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
     return feed?.owner.connection === owner.connection ? feed : undefined
   }
 
-  /** `confirm` is told of each will that is out; `source` of what feeds of other nodes may wait for. */
+  /** `confirm` is called for each will that has been published. `source` forwards effects to feeds on other nodes. */
   connect(host: FeedHost, confirm: Confirm, source: FeedSource | null = null): void {
-    this.#host = host
+    this.#scheduler = host
     this.#confirm = confirm
-    this.#source = source
+    this.#watchServer = source
   }
 
   start(publisher: WillPublisher): void {
@@ -91,7 +94,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     for (const effect of early) this.#act(effect, publisher)
   }
 
-  /** The range may have gone on without this node hearing of it. */
+  /** The range may have advanced while it was closed here, so its feeds and usage are resynchronized. */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
     this.#noteReplicas(range)
@@ -100,34 +103,40 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#listenAgain(range)
   }
 
-  /** All that happened before was told by the parent, which counted what is the child's now. */
+  /**
+   * The parent has already reported all earlier effects. The usage of the child's keys moves from the parent to the
+   * child.
+   */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
     this.#open.set(child.id, child)
     this.#noteReplicas(child)
     this.#readers.set(child.id, reader)
     this.#countStored(child, reader, parent.id)
-    this.#source?.split(parent, child)
+    this.#watchServer?.split(parent, child)
   }
 
-  /** All that happened before was told by both, and is counted: what comes next may be seen by a reader already. */
+  /**
+   * Both ranges have reported all earlier effects, so their usage is added up. A new scan could already see later
+   * entries and count them twice.
+   */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
     for (const count of this.#counts) count.moved(right.id, left.id)
     this.#forget(right)
     this.#open.set(left.id, left)
     this.#readers.set(left.id, reader)
-    this.#source?.merged(left, right)
+    this.#watchServer?.merged(left, right)
   }
 
   closed(range: RangeDescriptor): void {
     this.#forget(range)
-    this.#source?.follows(range)
+    this.#watchServer?.follows(range)
     this.#listenAgain(range)
   }
 
   applied(range: RangeDescriptor, { effects, leader }: Applied<Effect>): void {
-    const source = this.#source !== null && this.#source.watched > 0 ? this.#source : null
+    const source = this.#watchServer !== null && this.#watchServer.watched > 0 ? this.#watchServer : null
     if (!leader) source?.follows(range)
     this.#noteReplicas(range)
     for (const effect of effects) {
@@ -136,13 +145,13 @@ export class InboxObserver implements RangeObserver<Effect> {
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
         this.#apply(effect, leader)
-        if (source !== null && isTold(effect)) source.tell(effect)
+        if (source !== null && isForwarded(effect)) source.tell(effect)
       }
     }
-    this.#host?.runWoken()
+    this.#scheduler?.runWoken()
   }
 
-  /** Whether a replica here tells of that inbox. */
+  /** Whether a local replica contains the inbox and therefore reports its effects. */
   covers(key: Uint8Array): boolean {
     for (const range of this.#open.values()) if (within(key, range)) return true
     return false
@@ -152,37 +161,37 @@ export class InboxObserver implements RangeObserver<Effect> {
     return this.groups.get(group)?.find(({ member }) => member.connection === connection)
   }
 
-  /** What is open here of these ranges; by default all. */
+  /** Returns readers for those of `ranges` that are open on this node; by default, for all open ranges. */
   readers(ranges?: readonly RangeDescriptor[]): { bounds: RangeDescriptor; reader: Reader }[] {
     const open = ranges === undefined ? [...this.#open.values()] : ranges.filter(({ id }) => this.#open.has(id))
     return open.map((bounds) => ({ bounds, reader: this.#readers.get(bounds.id)! }))
   }
 
-  /** It was applied on another node, which tells of it. */
-  happened(news: News): void {
-    if (news.type === 'tail') {
-      const feed = this.feeds.get(news.name)
+  /** Handles an update that another node sent for a local feed. */
+  happened(update: News): void {
+    if (update.type === 'tail') {
+      const feed = this.feeds.get(update.name)
       if (feed === undefined) return
-      feed.tailIs(news.sequence, news.incarnation)
-      this.#host!.touch(feed)
-    } else if (news.type === 'ended') this.#end(news)
-    else if (news.type !== 'watching' && news.type !== 'lost') this.#apply(news, false)
+      feed.tailIs(update.sequence, update.incarnation)
+      this.#scheduler!.touch(feed)
+    } else if (update.type === 'ended') this.#end(update)
+    else if (update.type !== 'watching' && update.type !== 'lost') this.#apply(update, false)
   }
 
-  /** Of entries that expired before they were sent: no entry of the log says so. */
+  /** Counts messages that a feed dropped, such as expired ones. No log entry records these drops. */
   countDrops(drops: number): void {
     this.#drops += drops
   }
 
-  /** Just after a start, less than there is: see {@link StoredCount}. */
+  /** The totals are too low until the scans after startup have finished: see {@link StoredCount}. */
   stats(led?: ReadonlySet<string>): StoredStats {
     const { sessions, attached, messages, bytes } = this.stored.sum(led)
     return {
       ...{ sessions, attached, queuedMessages: messages, queuedBytes: bytes },
       ...{ inserts: this.#inserts, drops: this.#drops, willsFired: this.#wills },
-      watched: this.#source?.watched ?? 0,
-      pushed: this.#source?.pushed ?? 0,
-      malformed: this.#source?.malformed ?? 0,
+      watched: this.#watchServer?.watched ?? 0,
+      pushed: this.#watchServer?.pushed ?? 0,
+      malformed: this.#watchServer?.malformed ?? 0,
     }
   }
 
@@ -199,15 +208,15 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.stored.close(range.id)
   }
 
-  /** From who can tell now. */
+  /** Reconnects the feeds of a range to their source of updates, which is now a local replica or the remote leader. */
   #listenAgain(range: RangeDescriptor): void {
-    for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#host!.listen(feed)
+    for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
     for (const feeds of [...this.groups.values()]) {
-      for (const feed of [...feeds]) if (within(feed.key, range)) this.#host!.listen(feed)
+      for (const feed of [...feeds]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
     }
   }
 
-  /** @param from the range that had it until now */
+  /** @param from the range that contained these keys before a split */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
     const count = new StoredCount(reader, { book: this.stored, range, from }, this.#defer)
@@ -222,14 +231,14 @@ export class InboxObserver implements RangeObserver<Effect> {
         const feed = this.feeds.get(effect.name)
         if (feed === undefined) return
         feed.grown(effect)
-        this.#host!.touch(feed)
+        this.#scheduler!.touch(feed)
         return
       }
       case 'assigned':
         for (const feed of this.groups.get(effect.name) ?? []) {
           if (feed.member.inbox === effect.member && feed.member.connection === effect.connection) {
             feed.assigned(effect.entry)
-            this.#host!.touch(feed)
+            this.#scheduler!.touch(feed)
           }
         }
         return
@@ -278,8 +287,7 @@ export class InboxObserver implements RangeObserver<Effect> {
       .publishWill({ tenant, inbox, user }, message, { publisher: inbox, number })
       .then(
         () => this.#confirm(key, number),
-        (error: unknown) =>
-          this.#log.warn({ err: error, tenant, inbox }, 'Could not publish a will: it is tried again'),
+        (error: unknown) => this.#log.warn({ err: error, tenant, inbox }, 'Failed to publish a will: retrying later'),
       )
       .finally(() => this.#firing.delete(name))
     this.wills.add(published)
@@ -294,19 +302,22 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 }
 
-/** A replica that is behind, or a slow link, tells of connections that came before the owner. Older builds name no attachment. */
+/**
+ * Whether an attach displaces this owner. A lagging replica or a slow link may report attaches that preceded it.
+ * Earlier releases send no attachment number.
+ */
 function displaces({ connection, incarnation, attachment }: Claim, owner: Owner): boolean {
   if (connection === owner.connection) return false
   if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
-/** What a feed on another node may wait for. */
-function isTold(effect: Effect): effect is Told {
+/** Whether the effect is forwarded to feeds on other nodes. */
+function isForwarded(effect: Effect): effect is Told {
   return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
 }
 
-/** The shared groups among a session's filters. */
+/** Returns the shared groups among a session's subscriptions. */
 export function groupsOf({ tenant }: InboxKey, subscriptions: readonly InboxSubscription[]): GroupKey[] {
   const groups: GroupKey[] = []
   for (const { filter } of subscriptions) {

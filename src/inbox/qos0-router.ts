@@ -272,7 +272,7 @@ export class Qos0Router implements InsertLog {
     }
     if (passing === null || hops >= HOPS_MAX) return otherwise
     const { incarnation, retain, subscriptionIds } = command
-    const letter: PassLetter = {
+    const forwarded: PassLetter = {
       type: 'pass',
       name,
       incarnation,
@@ -281,8 +281,8 @@ export class Qos0Router implements InsertLog {
       retain,
       subscriptionIds,
     }
-    if (position !== undefined && isOpen(QOS0_ORDER)) letter.position = position
-    passing.send(receiver.node as HostId, letter)
+    if (position !== undefined && isOpen(QOS0_ORDER)) forwarded.position = position
+    passing.send(receiver.node as HostId, forwarded)
     sentTo?.(receiver.node)
     return 'ok'
   }

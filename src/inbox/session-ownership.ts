@@ -9,26 +9,26 @@ import { nameOf } from './store/schema.ts'
 export interface AttachingOptions {
   ranges: InboxRanges
   clock: Clock
-  /** Null: nobody else ever has a session. */
+  /** Null on a standalone node. */
   leases: FrontLeases | null
 }
 
 type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
 
-/** A CONNECT is answered within 5 s, where its range can be reached or not. */
-const ANSWER_MS = 4_000
-/** What its range has of that at least, however long it has waited for others. */
-const ANSWER_MS_MIN = 1_000
-/** Another node has the session: it closes its connection, or it is fenced. */
+/** Deadline of an attach or detach, so that a CONNECT is answered within 5 s even if its range is unreachable. */
+const DEADLINE_MS = 4_000
+/** Minimum deadline of an attach, however long the CONNECT has already waited for other nodes. */
+const DEADLINE_MS_MIN = 1_000
+/** Maximum wait for another node to release the session, by closing its connection or by being fenced. */
 const FREE_MS = 15_000
 /** How often an attach is proposed while another node holds the session. Each one shows the leader that a client waits. */
 const RETRY_MS = 500
 
-/** How connections of this node become owners of sessions, and cease to be. */
+/** Attaches and detaches sessions for this node's connections, and waits for other nodes during a takeover. */
 export class Attaching {
   readonly #options: AttachingOptions
-  /** Who waits for a session that another node has, by its name. */
-  readonly #waiting = new Map<string, Set<Awaited>>()
+  /** Attaches that wait for another node to release a session, by session name. */
+  readonly #waiting = new Map<string, Set<Signal>>()
 
   constructor(options: AttachingOptions) {
     this.#options = options
@@ -56,9 +56,9 @@ export class Attaching {
     }
   }
 
-  /** A session was given up, as this node has applied. */
+  /** Wakes the attaches that wait for this session, after its detach was applied on this node. */
   freed(name: string): void {
-    for (const awaited of this.#waiting.get(name) ?? []) awaited.come()
+    for (const signal of this.#waiting.get(name) ?? []) signal.come()
   }
 
   /** A node was fenced, so any session may be free. */
@@ -75,7 +75,7 @@ export class Attaching {
     const { clock, ranges } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
     const startMs = clock.monotonic() - waitedMs
-    await leases.ready(key, Math.max(ANSWER_MS_MIN, ANSWER_MS - waitedMs))
+    await leases.ready(key, Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
     const answer = await this.#whenFree(
@@ -87,7 +87,7 @@ export class Attaching {
       leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
       return answer
     }
-    leases.owners.owe(givenUp(command), nodeIncarnation)
+    leases.owners.owe(undoAttach(command), nodeIncarnation)
     throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node has lost its lease; try again')
   }
 
@@ -95,10 +95,10 @@ export class Attaching {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // Its fence does it.
+    // The fence of the earlier incarnation detaches the session.
     if (nodeIncarnation < incarnation) return 'done'
     try {
-      if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: ANSWER_MS })
+      if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CLOSED') throw error
     }
@@ -108,25 +108,29 @@ export class Attaching {
 
   async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachedAnswer> {
     const { clock } = this.#options
-    let deadlineMs = Math.max(ANSWER_MS_MIN, ANSWER_MS - waitedMs)
+    let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
-      // From before the answer on: between the two it may have become free.
+      // Listen before proposing, so that a release just after the response is not missed.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.come)
       try {
-        // The client is coming again: whoever waits here for nobody would have the session when it is free, and not that one.
-        if (left?.aborted) throw new BrokerError('CANCELLED', 'Cannot attach a session: its client has left')
+        // Stop if the client has disconnected. Otherwise this attach could take the session away from the client's next
+        // attempt.
+        if (left?.aborted) throw new BrokerError('CANCELLED', 'Cannot attach a session: the client has disconnected')
         const response = await this.#propose(command, deadlineMs)
         if (typeof response === 'object' && response.type === 'attached') return response
         if (response === 'fenced') {
           this.#options.leases?.isFenced(command.nodeIncarnation)
-          throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: this node was held for gone; try again')
+          throw new BrokerError(
+            'UNAVAILABLE',
+            'Cannot attach a session: this node was fenced after its lease expired; try again',
+          )
         }
         if (clock.monotonic() >= untilMs) {
-          throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: another node has it still; try again')
+          throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: another node still holds it; try again')
         }
         if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)
-        deadlineMs = ANSWER_MS
+        deadlineMs = DEADLINE_MS
       } finally {
         left?.removeEventListener('abort', free.come)
         free.end()
@@ -139,8 +143,8 @@ export class Attaching {
     try {
       return await ranges.mutate(command.key, command, { deadlineMs })
     } catch (error) {
-      // It may have been done all the same.
-      leases?.owners.owe(givenUp(command), command.nodeIncarnation)
+      // The attach may have been committed despite the error, so schedule a detach.
+      leases?.owners.owe(undoAttach(command), command.nodeIncarnation)
       throw error
     }
   }
@@ -151,31 +155,36 @@ export class Attaching {
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options
-    const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: ANSWER_MS })
+    const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: DEADLINE_MS })
     const { node = null, connection = null, incarnation, expirySeconds, subscriptions } = (head ?? {}) as InboxHead
     if (node === null || connection === null || expirySeconds > 0 || subscriptions > 0) return false
     if (!(await leases?.isDead(node))) return false
-    const command: DetachCommand = { ...givenUp({ key, connection }), incarnation, discardWill: false, abandoned: true }
-    await ranges.mutate(key, command, { deadlineMs: ANSWER_MS })
+    const command: DetachCommand = {
+      ...undoAttach({ key, connection }),
+      incarnation,
+      discardWill: false,
+      abandoned: true,
+    }
+    await ranges.mutate(key, command, { deadlineMs: DEADLINE_MS })
     return true
   }
 
-  #listen(name: string): Awaited {
+  #listen(name: string): Signal {
     let waiting = this.#waiting.get(name)
     if (waiting === undefined) this.#waiting.set(name, (waiting = new Set()))
-    const awaited = new Awaited(() => {
-      waiting.delete(awaited)
+    const signal = new Signal(() => {
+      waiting.delete(signal)
       if (waiting.size === 0 && this.#waiting.get(name) === waiting) this.#waiting.delete(name)
     })
-    waiting.add(awaited)
-    return awaited
+    waiting.add(signal)
+    return signal
   }
 }
 
-/** Something that somebody waits for. */
-class Awaited {
+/** A one-shot signal that can be awaited with a timeout. */
+class Signal {
   readonly end: () => void
-  #came = false
+  #hasFired = false
   #wake = () => {}
 
   constructor(end: () => void) {
@@ -183,13 +192,13 @@ class Awaited {
   }
 
   readonly come = (): void => {
-    this.#came = true
+    this.#hasFired = true
     this.#wake()
   }
 
-  /** True where it came within that time, or before. */
+  /** Resolves to true if the signal has already fired or fires within `ms`. */
   within(clock: Clock, ms: number): Promise<boolean> {
-    if (this.#came) return Promise.resolve(true)
+    if (this.#hasFired) return Promise.resolve(true)
     return new Promise((resolve) => {
       const cancel = clock.after(ms, () => resolve(false))
       this.#wake = () => {
@@ -200,7 +209,7 @@ class Awaited {
   }
 }
 
-/** The client was told that it is not connected: nothing of its connection counts. */
-function givenUp({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
+/** Builds the detach that undoes an attach whose CONNECT was rejected. It discards the will. */
+function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }
 }

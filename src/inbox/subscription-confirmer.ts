@@ -16,12 +16,13 @@ interface Waiting {
 }
 
 /**
- * Filters whose routes are made, and whose retained messages are sent, to be marked so. Nobody waits for that, so that
- * those of many sessions share an entry of the log. One that is never marked is routed again when its session is attached,
- * and what is retained is read again.
+ * Clears the pending mark of subscriptions whose routes are added and whose retained messages are sent. Nothing waits
+ * for this, so the confirmations of many sessions are batched into one log entry. If a confirmation is lost, both steps
+ * are repeated at the next attach.
  *
- * A mark goes behind the trim of what was acknowledged before it. Among that may be retained messages that were not sent,
- * since newer ones had come: should they come again after a crash, what is newer must follow.
+ * A confirmation is proposed only after the entries acknowledged before it are trimmed. Those may include retained
+ * messages that were skipped because newer ones had arrived. If a crash brings them back, the newer ones must be sent
+ * after them.
  */
 export class Confirms implements Lazy {
   readonly #options: Options
@@ -43,7 +44,10 @@ export class Confirms implements Lazy {
     this.#options.tickLater(this)
   }
 
-  /** The connection changes its filters, or goes: what it has put off goes before. */
+  /**
+   * Proposes the connection's delayed confirmations now. Call it before the connection changes its subscriptions or
+   * detaches.
+   */
   flush({ connection }: Owner): void {
     const waiting = this.#waiting.get(connection)
     if (waiting === undefined) return

@@ -20,10 +20,13 @@ import {
   withKind,
 } from './store/schema.ts'
 
-/** Inboxes counted at a time, about 1 ms of reads: routes are loaded meanwhile, which publishers wait for. */
+/**
+ * Inboxes counted per slice (about 1 ms of reads). Slices are short because route loading, which publishers wait for,
+ * runs at the same time.
+ */
 const SLICE = 64
-/** Keys that are passed one by one, which costs a tenth of finding the next inbox by its key. */
-const NEAR = 8
+/** Maximum cursor steps before seeking to the next inbox. A step costs a tenth of a seek. */
+const STEPS_BEFORE_SEEK = 8
 
 export function noneStored(): TenantStored {
   return { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
@@ -42,17 +45,17 @@ function isNothing({ sessions, attached, messages, bytes, subscriptions, members
   return !(sessions || attached || messages || bytes || subscriptions || members)
 }
 
-/** What a range holds, by tenant; who has nothing is not in it. */
+/** The usage of one range, by tenant. Tenants without usage are omitted. */
 type RangeStored = Map<TenantId, TenantStored>
 
-/** What tenants have in the ranges that are open here. */
+/** Tracks per-tenant usage in the `inbox` ranges that are open on this node. */
 export class StoredBook implements StoredTenants {
   readonly #ranges = new Map<string, RangeStored>()
-  /** Tenants of whom {@link changes} has not told yet. */
+  /** Tenants with changes that {@link changes} has not returned yet. */
   #changed = new Set<TenantId>()
-  #asked: ReadonlySet<string> = new Set()
+  #lastRanges: ReadonlySet<string> = new Set()
 
-  /** Begins a range anew. */
+  /** Resets a range's usage to zero. */
   open(range: string): void {
     this.close(range)
     this.#ranges.set(range, new Map())
@@ -73,13 +76,13 @@ export class StoredBook implements StoredTenants {
     this.#changed.add(tenant)
   }
 
-  /** `right` is a part of `left` from now on. */
+  /** Moves the usage of `right` into `left` after a merge. */
   join(left: string, right: string): void {
     for (const [tenant, stored] of this.#ranges.get(right) ?? []) this.add(left, tenant, stored)
     this.close(right)
   }
 
-  /** @param ranges absent: all */
+  /** @param ranges the ranges to count; default: all */
   sum(ranges?: ReadonlySet<string>): TenantStored {
     const sum = noneStored()
     for (const [range, tenants] of this.#ranges) {
@@ -104,7 +107,7 @@ export class StoredBook implements StoredTenants {
 
   of(tenant: TenantId): TenantStored {
     const sum = noneStored()
-    for (const range of this.#asked) {
+    for (const range of this.#lastRanges) {
       const stored = this.#ranges.get(range)?.get(tenant)
       if (stored !== undefined) add(sum, stored)
     }
@@ -112,10 +115,10 @@ export class StoredBook implements StoredTenants {
   }
 
   changes(ranges: Iterable<string>): ReadonlySet<TenantId> {
-    const before = this.#asked
-    this.#asked = new Set(ranges)
-    for (const range of before) if (!this.#asked.has(range)) this.#touchAll(range)
-    for (const range of this.#asked) if (!before.has(range)) this.#touchAll(range)
+    const before = this.#lastRanges
+    this.#lastRanges = new Set(ranges)
+    for (const range of before) if (!this.#lastRanges.has(range)) this.#touchAll(range)
+    for (const range of this.#lastRanges) if (!before.has(range)) this.#touchAll(range)
     const changed = this.#changed
     this.#changed = new Set()
     return changed
@@ -127,16 +130,16 @@ export class StoredBook implements StoredTenants {
 }
 
 /**
- * Adds up what is in a range when it is opened, in slices, so that a start waits for none of it: a cursor keeps that
- * moment, and what is applied since adds to it. Queues are not read.
+ * Scans the usage of a newly opened range in background slices, so that startup does not wait for it. The cursor reads
+ * a snapshot, and effects add the changes applied since. Queue entries are not read.
  */
 export class StoredCount {
   readonly #cursor: Cursor
-  readonly #book: StoredBook
+  readonly #usage: StoredBook
   readonly #defer: (callback: () => void) => void
-  /** Whose it is; null: nobody's any more. */
+  /** The range that the usage is added to, or null if it has been closed. */
   #range: string | null
-  /** Who had it until this began, and has counted it. */
+  /** After a split: the parent range, from which the usage is subtracted. */
   #from: string | null
   #more: boolean
   #ended = false
@@ -146,7 +149,7 @@ export class StoredCount {
     { book, range, from }: { book: StoredBook; range: string; from: string | null },
     defer: (callback: () => void) => void,
   ) {
-    this.#book = book
+    this.#usage = book
     this.#range = range
     this.#from = from
     this.#defer = defer
@@ -159,7 +162,7 @@ export class StoredCount {
     return this.#ended
   }
 
-  /** A range is a part of another one, or, null, is here no more. */
+  /** Follows a range that was merged into `to`, or closed if `to` is null. */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to
     if (this.#from === range) this.#from = to
@@ -173,8 +176,8 @@ export class StoredCount {
   }
 
   #found(tenant: TenantId, stored: TenantStored): void {
-    if (this.#range !== null) this.#book.add(this.#range, tenant, stored)
-    if (this.#from !== null) this.#book.add(this.#from, tenant, stored, -1)
+    if (this.#range !== null) this.#usage.add(this.#range, tenant, stored)
+    if (this.#from !== null) this.#usage.add(this.#from, tenant, stored, -1)
   }
 
   #slice(): void {
@@ -188,11 +191,11 @@ export class StoredCount {
     const cursor = this.#cursor
     const start = startOf(cursor.key)
     if (start === null) {
-      this.#more = cursor.seek(ownEnd(undefined)) // the first range's own records
+      this.#more = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
       return
     }
     const { length } = start
-    // The time index of a range stands before its first inbox, and its keys begin like those of that one.
+    // Skip the range's time index. It precedes the first inbox and has the same key prefix.
     if (cursor.key[length] === KIND_INDEX) {
       this.#more = cursor.seek(withKind(start, KIND_SESSION))
       return
@@ -201,7 +204,7 @@ export class StoredCount {
     const { tenant, inbox } = parseStart(start)
     const stored = noneStored()
     const isAt = (kind: number) => cursor.key[length] === kind && start.equals(cursor.key.subarray(0, length))
-    // An inbox begins with its session and its tally.
+    // The first two keys of an inbox are its session record and its queue state.
     if (isAt(KIND_SESSION)) {
       const session = decodeSession(cursor.value)
       stored.sessions++
@@ -218,7 +221,7 @@ export class StoredCount {
       stored.members += decodeGroup(cursor.value).members.filter((member) => !isTransientMember(member)).length
     }
     this.#found(tenant, stored)
-    for (let left = NEAR; this.#more && compareBytes(cursor.key, end) < 0; left--) {
+    for (let left = STEPS_BEFORE_SEEK; this.#more && compareBytes(cursor.key, end) < 0; left--) {
       this.#more = left > 0 ? cursor.next() : cursor.seek(end)
     }
   }

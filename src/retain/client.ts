@@ -18,31 +18,33 @@ import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 
 export type RetainRanges = RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainAnswer>
 
-/** Slices that one call may take before it gives back an empty page: it can be given up in between. */
+/**
+ * Maximum queries per `match` call. After that it returns an empty page, which lets the caller cancel a long search.
+ */
 const SLICES_MAX = 64
 
-/** `retain` as its users see it. */
+/** The client of the `retain` service. It validates requests and sends them to their ranges. */
 export class RetainClient implements Retain {
   readonly #ranges: RetainRanges
   readonly #observer: RetainObserver
-  readonly #allowance: Allowance
-  readonly #sets: UnderWay
-  readonly #elsewhere: UnderWayElsewhere | null
+  readonly #quota: Allowance
+  readonly #pendingWrites: UnderWay
+  readonly #remoteWrites: UnderWayElsewhere | null
   readonly #clocks: PeerClocks | undefined
 
   constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others?: OtherNodes) {
-    this.#sets = new UnderWay(clock)
-    this.#elsewhere = others === undefined ? null : new UnderWayElsewhere(others, this.#sets)
+    this.#pendingWrites = new UnderWay(clock)
+    this.#remoteWrites = others === undefined ? null : new UnderWayElsewhere(others, this.#pendingWrites)
     this.#clocks = others?.peers.clocks
     this.#ranges = ranges
     this.#observer = observer
-    this.#allowance = new Allowance(ranges)
+    this.#quota = new Allowance(ranges)
   }
 
   async set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult> {
     const key = keyOf(tenant, message.topic)
     checkLimits(options)
-    const ended = this.#sets.begin(tenant)
+    const ended = this.#pendingWrites.begin(tenant)
     // The range keeps the message with the later timestamp. So this one is acknowledged only when no node can stamp a
     // later publish with an earlier time. The wait runs in parallel with the commit.
     const propagated = this.#clocks?.propagate() ?? null
@@ -75,13 +77,13 @@ export class RetainClient implements Retain {
     if (!isValidTopicFilter(filter) || isShared(filter)) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `Cannot find retained messages of "${filter}": not a plain topic filter`,
+        `Cannot match retained messages: "${filter}" is not a valid, non-shared topic filter`,
       )
     }
     checkTenant(tenant)
     const { start } = new TopicMatcher(tenant, filter)
     if (after !== null) checkPosition(tenant, after)
-    else await Promise.all([this.#sets.ended(tenant), this.#elsewhere?.ended(tenant)])
+    else await Promise.all([this.#pendingWrites.ended(tenant), this.#remoteWrites?.ended(tenant)])
     if (!hasWildcard(filter)) return after === null ? this.#page(start, { type: 'get', key: start }) : LAST_PAGE
     let page: RetainPage = { messages: [], next: after ?? start }
     for (let slice = 0; slice < SLICES_MAX && page.next !== null && page.messages.length === 0; slice++) {
@@ -116,7 +118,7 @@ export class RetainClient implements Retain {
 
   async usage(tenant: TenantId): Promise<RetainStats> {
     const sum = { topics: 0, bytes: 0 }
-    for (const { topics, bytes } of (await this.#allowance.usages(tenant)).values()) {
+    for (const { topics, bytes } of (await this.#quota.usages(tenant)).values()) {
       sum.topics += topics
       sum.bytes += bytes
     }
@@ -125,10 +127,10 @@ export class RetainClient implements Retain {
 
   async #set(tenant: TenantId, key: Buffer, message: Message, options: RetainSetOptions): Promise<RetainResult> {
     const { payload, timestamp } = message
-    // Encoded now: the payload may be a view that is gone after this call.
+    // Encode now, because the payload may be a view into a buffer that is reused after this call.
     const slot = payload.length === 0 ? null : messageSlot(message)
-    // Also what clears waits for the answer: it may clear a message that does.
-    const rest = this.#allowance.limitsFor(tenant, key, options)
+    // A clear waits for the quota lookup too, so that it cannot overtake a waiting set of the same topic.
+    const rest = this.#quota.limitsFor(tenant, key, options)
     const { topicsMax, bytesMax } = rest instanceof Promise ? await rest : rest
     if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options)
     return this.#change(tenant, key, { type: 'set', key, slot, topicsMax, bytesMax }, options)
@@ -142,7 +144,7 @@ export class RetainClient implements Retain {
   ): Promise<RetainResult> {
     const response = await this.#ranges.mutate(key, command, { received: options.received })
     if (response.type !== 'set') throw unexpected()
-    this.#allowance.note(tenant, key, response.usage)
+    this.#quota.note(tenant, key, response.usage)
     const { result } = response
     if (result === 'quota-topics') throw new RetainFull(tenant, 'topics', options.topicsMax)
     if (result === 'quota-bytes') throw new RetainFull(tenant, 'bytes', options.bytesMax)
@@ -161,12 +163,12 @@ const LAST_PAGE: RetainPage = { messages: [], next: null }
 function keyOf(tenant: TenantId, topic: string): Buffer {
   checkTenant(tenant)
   if (topic.length > 0 && !topic.includes('\0')) return topicKey(tenant, topic)
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot retain "${topic}": a topic is not empty and holds no U+0000`)
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot retain "${topic}": the topic is empty or contains U+0000`)
 }
 
 function checkTenant(tenant: TenantId): void {
   if (tenant.length > 0 && !tenant.includes('\0')) return
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot use tenant "${tenant}": it is empty or holds U+0000`)
+  throw new BrokerError('INVALID_ARGUMENT', `Invalid tenant "${tenant}": it is empty or contains U+0000`)
 }
 
 function checkPosition(tenant: TenantId, after: Uint8Array): void {
@@ -174,10 +176,10 @@ function checkPosition(tenant: TenantId, after: Uint8Array): void {
   if (after.length >= start.length && start.equals(after.subarray(0, start.length))) return
   throw new BrokerError(
     'INVALID_ARGUMENT',
-    `Cannot go on with the retained messages of tenant "${tenant}": not its page`,
+    `Cannot list the retained messages of tenant "${tenant}": the page token belongs to another tenant`,
   )
 }
 
 function unexpected(): BrokerError {
-  return new BrokerError('STORAGE_FAILED', 'Cannot read the answer of a range of "retain": it is of another kind')
+  return new BrokerError('STORAGE_FAILED', 'Unexpected response type from a retain range')
 }

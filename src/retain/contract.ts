@@ -1,7 +1,7 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 
-/** What `retain` promises: the last retained message of each topic, found by filter. */
+/** The `retain` service stores the last retained message of each topic and finds messages by topic filter. */
 export interface Retain {
   /**
    * Stores `message` as its topic's retained message, or clears it where the payload is empty. Resolves when committed.
@@ -10,44 +10,46 @@ export interface Retain {
    * Errors: QUOTA_EXCEEDED (`RetainFull`), OVERLOADED, NO_QUORUM.
    */
   set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult>
-  /** The retained message of one topic. Never an expired one. */
+  /** Returns the retained message of one topic, or null if there is none or it has expired. */
   get(tenant: TenantId, topic: string): Promise<Message | null>
   /**
-   * One page of the retained messages that match `filter`, in topic order; go on with `after: next`. Bounded by
-   * `messagesMax` and `bytesMax` (one message comes back even if it alone is larger). Never an expired one; topics
-   * that begin with `$` are not matched by a leading wildcard [MQTT-4.7.2-1]. The first page comes behind every {@link set}
-   * that a node with clients has begun: who has subscribed since such a message was routed finds it here.
+   * Returns one page of the unexpired retained messages that match `filter`, in topic order. Pass `next` as `after` to
+   * continue. A page is limited by `messagesMax` and `bytesMax`, except that a single larger message is still returned.
+   * A leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1].
+   *
+   * The first page waits for every {@link set} in flight on any MQTT node. So a client that subscribed just after such
+   * a message was routed still receives it, as a retained message.
    */
   match(tenant: TenantId, filter: string, page: RetainPageRequest): Promise<RetainPage>
-  /** Clears what was stored more than `olderThanSeconds` ago; 0 clears all. Returns how many. */
+  /** Clears the messages stored more than `olderThanSeconds` ago (all of them if 0), and returns their count. */
   expire(tenant: TenantId, olderThanSeconds: number): Promise<number>
-  /** What the tenant has, in all ranges. */
+  /** Returns the tenant's usage, summed over all ranges. */
   usage(tenant: TenantId): Promise<RetainStats>
-  /** @param led the ranges that count; absent: all that are here */
+  /** @param led the ranges to count; by default, all ranges on this node */
   stats(led?: ReadonlySet<string>): RetainStats
-  /** The same by tenant; who has nothing is not in it. */
+  /** Like {@link stats}, but per tenant. Tenants without retained messages are omitted. */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
 }
 
 export type RetainResult = 'stored' | 'cleared' | 'unchanged'
 
 export interface RetainLimits {
-  /** Most retained topics of the tenant; Infinity = no limit. */
+  /** Maximum number of retained topics for the tenant, or Infinity for no limit. */
   topicsMax: number
-  /** Most bytes of the tenant's retained messages; Infinity = no limit. */
+  /** Maximum total size of the tenant's retained messages in bytes, or Infinity for no limit. */
   bytesMax: number
 }
 
 export interface RetainSetOptions extends RetainLimits {
   /**
-   * Called once, unless the answer is an error that comes before: when a majority of the range has received the message, if
-   * only in memory. The tenant's quota may still refuse it.
+   * Called once when a majority of the range's replicas has received the message, possibly only in memory. Not called
+   * if the request fails first. The tenant's quota may still reject the message afterwards.
    */
   received?: (() => void) | undefined
 }
 
 export interface RetainPageRequest {
-  /** Opaque: `next` of the page before; null = from the start. */
+  /** The opaque `next` of the previous page, or null for the first page. */
   after: Uint8Array | null
   messagesMax: number
   bytesMax: number

@@ -1,13 +1,13 @@
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 
-/** A tenant has retained all that it may. */
+/** The tenant has reached its quota of retained messages. */
 export class RetainFull extends BrokerError {
-  /** What it has too many of. */
+  /** Which quota was exceeded. */
   readonly of: 'topics' | 'bytes'
 
   constructor(tenant: TenantId, of: 'topics' | 'bytes', limit: number) {
-    super('QUOTA_EXCEEDED', `Cannot retain a message: tenant "${tenant}" may retain ${limit} ${of}`)
+    super('QUOTA_EXCEEDED', `Retained message quota exceeded: tenant "${tenant}" may retain ${limit} ${of}`)
     this.of = of
   }
 }

@@ -22,11 +22,11 @@ export interface RetainOptions {
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
   clock: Pick<Clock, 'after'>
-  /** Absent: there are none, and never will be. */
+  /** Absent on a standalone node. */
   others?: OtherNodes | undefined
 }
 
-/** The `retain` service of one node: its ranges and its client. */
+/** Creates the `retain` service of one node: its ranges and its client. */
 export function createRetain(options: RetainOptions): Retain {
   const { serve, clock, others } = options
   const observer = new RetainObserver()

@@ -4,15 +4,17 @@ import type { RetainStats } from './contract.ts'
 import { booksStart, tenantOfStart } from './store/schema.ts'
 import { type Counted, readCounted, type Usage } from './store/usage-index.ts'
 
-interface Held {
+interface RangeUsage {
   total: Usage
-  /** Who has nothing is not in it. */
+  /** Tenants without retained messages are omitted. */
   tenants: Map<TenantId, Usage>
 }
 
-/** What the ranges that are open on this node hold, for figures: nothing is decided by it. */
+/**
+ * Tracks the usage of the `retain` ranges that are open on this node. It is used for metrics only, never for quotas.
+ */
 export class RetainObserver implements RangeObserver<Counted> {
-  readonly #ranges = new Map<string, Held>()
+  readonly #ranges = new Map<string, RangeUsage>()
 
   opened(range: RangeDescriptor, reader: Reader): void {
     this.closed(range)
@@ -24,13 +26,16 @@ export class RetainObserver implements RangeObserver<Counted> {
     for (const counted of effects) this.#note(range.id, counted)
   }
 
-  /** The parent's books are made anew, which it tells; in the odd range without room for books nothing is counted. */
+  /**
+   * The parent rebuilds its usage index and reports the result as effects. A range too narrow for an index is not
+   * counted.
+   */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (booksStart(parent) === null) this.closed(parent)
     this.opened(child, reader)
   }
 
-  /** The left one's books are made anew, which it tells. */
+  /** The left range rebuilds its usage index and reports the result as effects. */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)
   }
@@ -53,7 +58,7 @@ export class RetainObserver implements RangeObserver<Counted> {
     return sums
   }
 
-  #held(led?: ReadonlySet<string>): Held[] {
+  #held(led?: ReadonlySet<string>): RangeUsage[] {
     return [...this.#ranges].filter(([range]) => led?.has(range) ?? true).map(([, held]) => held)
   }
 

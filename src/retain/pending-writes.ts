@@ -3,21 +3,24 @@ import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
 
 /**
- * Longer than a call takes where all is well. One that hangs must not hold up everybody: what a client is sent of old messages
- * after seconds may be older than what it has had meanwhile.
+ * Maximum wait for pending writes, longer than a healthy write takes. A stuck write must not delay all subscribers: a
+ * retained message that is sent seconds late may be older than the live messages that the client has received
+ * meanwhile.
  */
 export const WAIT_MS = 1_000
 
-/** Calls of one tenant, by their numbers. */
+/** The pending writes of one tenant, identified by sequence number. */
 interface Calls {
   next: number
-  /** In their order. */
+  /** Sequence numbers of unfinished writes, in ascending order. */
   readonly open: Set<number>
-  /** Told when all calls before that number have ended; their numbers rise. */
+  /** Waiters in ascending order of `before`. Each is notified once all writes numbered below `before` have finished. */
   readonly waiting: Fifo<{ before: number; tell: () => void }>
 }
 
-/** The calls that this node has begun and not ended: whoever must come behind them can wait for that. */
+/**
+ * Tracks the retained message writes in flight on this node, so that a read can wait for those that started before it.
+ */
 export class UnderWay {
   readonly #clock: Pick<Clock, 'after'>
   readonly #tenants = new Map<TenantId, Calls>()
@@ -26,7 +29,7 @@ export class UnderWay {
     this.#clock = clock
   }
 
-  /** What it gives is called once, at the end. */
+  /** Registers a write. Call the returned function once, when the write has finished. */
   begin(tenant: TenantId): () => void {
     let calls = this.#tenants.get(tenant)
     if (calls === undefined) {
@@ -38,7 +41,10 @@ export class UnderWay {
     return () => this.#end(tenant, calls, number)
   }
 
-  /** Null where there are none. Calls that begin later are not waited for, nor those that take more than a second. */
+  /**
+   * Resolves when the tenant's writes that are now in flight have finished, or after one second. Returns null if there
+   * are none.
+   */
   ended(tenant: TenantId): Promise<void> | null {
     const calls = this.#tenants.get(tenant)
     if (calls === undefined) return null

@@ -5,39 +5,42 @@ import type { RetainLimits } from './contract.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'
 import type { Usage } from './store/usage-index.ts'
 
-/** After this many messages of a tenant the other ranges are asked again. */
-const ASK_EVERY = 256
+/** The usage of a tenant's other ranges is refreshed after this many messages. */
+const REFRESH_EVERY = 256
 const TENANTS_MAX = 1_024
-/** Ranges of one tenant that are asked. */
+/** Maximum number of ranges queried for one tenant. */
 const RANGES_MAX = 1_024
 
-interface Held extends Usage {
-  /** Of the range's boundary, when all ranges were asked. */
+interface RangeUsage extends Usage {
+  /** The range's boundary version at the last refresh. */
   version: number
 }
 
-interface Known {
+interface TenantUsage {
   /** By range id. */
-  usages: Map<string, Held>
+  usages: Map<string, RangeUsage>
   messages: number
   asking: Promise<void> | null
 }
 
 /**
- * How much of a tenant's limits a range may give out: what the tenant's other ranges do not hold.
+ * Computes the share of a tenant's quota that one range may use: the limit minus the usage of the tenant's other
+ * ranges.
  *
- * A range counts its own messages exactly. Only for a tenant that is spread over several ranges the others are asked
- * now and then, so that nodes that write at the same time may pass its limits by what they write between two questions.
+ * A range counts its own messages exactly. If a tenant spans several ranges, the usage of the others is refreshed only
+ * periodically, so concurrent writers can exceed the quota by what they write between two refreshes.
  */
 export class Allowance {
   readonly #ranges: RetainRanges
-  readonly #known = new Map<TenantId, Known>()
+  readonly #known = new Map<TenantId, TenantUsage>()
 
   constructor(ranges: RetainRanges) {
     this.#ranges = ranges
   }
 
-  /** The limits for the range of `key`; a promise only where its other ranges must be asked first. */
+  /**
+   * Returns the limits for the range of `key`. The result is a promise only if the other ranges must be queried first.
+   */
   limitsFor(tenant: TenantId, key: Uint8Array, limits: RetainLimits): RetainLimits | Promise<RetainLimits> {
     if (limits.topicsMax === Infinity && limits.bytesMax === Infinity) return limits
     const start = tenantStart(tenant)
@@ -45,18 +48,18 @@ export class Allowance {
     if (end === undefined || compareBytes(end, afterSubtree(start)) >= 0) return limits
     const known = this.#of(tenant)
     if (known.asking === null) this.#checkRange(key, known)
-    if (known.asking === null && known.messages++ % ASK_EVERY === 0) {
-      known.asking = this.#ask(tenant, known).finally(() => {
+    if (known.asking === null && known.messages++ % REFRESH_EVERY === 0) {
+      known.asking = this.#refresh(tenant, known).finally(() => {
         known.asking = null
       })
     }
-    if (known.asking === null || known.messages > 1) return this.#rest(key, known, limits)
-    return known.asking.then(() => this.#rest(key, known, limits))
+    if (known.asking === null || known.messages > 1) return this.#remaining(key, known, limits)
+    return known.asking.then(() => this.#remaining(key, known, limits))
   }
 
-  /** What each range of the tenant holds, by its id. */
-  async usages(tenant: TenantId): Promise<Map<string, Held>> {
-    const usages = new Map<string, Held>()
+  /** Queries the tenant's usage in each of its ranges, keyed by range id. */
+  async usages(tenant: TenantId): Promise<Map<string, RangeUsage>> {
+    const usages = new Map<string, RangeUsage>()
     const start = tenantStart(tenant)
     const tenantEnd = afterSubtree(start)
     let from: Uint8Array | undefined = start
@@ -69,7 +72,7 @@ export class Allowance {
     return usages
   }
 
-  /** What the range of `key` said it holds. */
+  /** Records the usage that the range of `key` reported in a response. */
   note(tenant: TenantId, key: Uint8Array, usage: Usage): void {
     const known = this.#known.get(tenant)
     if (known === undefined) return
@@ -77,8 +80,8 @@ export class Allowance {
     known.usages.set(id, { ...usage, version: known.usages.get(id)?.version ?? 0 })
   }
 
-  /** A split or merge has made another one of it: what it held is its neighbour's, or the reverse. All are asked anew. */
-  #checkRange(key: Uint8Array, known: Known): void {
+  /** Forces a refresh if the range of `key` has split or merged, because usage has then moved between ranges. */
+  #checkRange(key: Uint8Array, known: TenantUsage): void {
     const { id, epoch } = this.#ranges.locate(key)
     const { version, topics, bytes } = known.usages.get(id) ?? { version: 0, topics: 0, bytes: 0 }
     if (version === epoch.version) return
@@ -86,7 +89,7 @@ export class Allowance {
     known.messages = 0
   }
 
-  #rest(key: Uint8Array, { usages }: Known, { topicsMax, bytesMax }: RetainLimits): RetainLimits {
+  #remaining(key: Uint8Array, { usages }: TenantUsage, { topicsMax, bytesMax }: RetainLimits): RetainLimits {
     const own = this.#ranges.locate(key).id
     for (const [range, { topics, bytes }] of usages) {
       if (range === own) continue
@@ -96,7 +99,7 @@ export class Allowance {
     return { topicsMax, bytesMax }
   }
 
-  #of(tenant: TenantId): Known {
+  #of(tenant: TenantId): TenantUsage {
     let known = this.#known.get(tenant)
     if (known === undefined) {
       known = { usages: new Map(), messages: 0, asking: null }
@@ -107,12 +110,12 @@ export class Allowance {
     return known
   }
 
-  /** Never rejects: what cannot be asked is taken as before. */
-  async #ask(tenant: TenantId, known: Known): Promise<void> {
+  /** Refreshes the tenant's usage. Never rejects: on failure, the previous values stay in use. */
+  async #refresh(tenant: TenantId, known: TenantUsage): Promise<void> {
     try {
       known.usages = await this.usages(tenant)
     } catch {
-      // Its ranges are being moved or do not answer: the next message's own range decides.
+      // The ranges are moving or unavailable. Each range still enforces the quota on its own messages.
     }
   }
 }

@@ -2,7 +2,10 @@ import type { HostId, TenantId } from '../base/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../rpc/index.ts'
 import { type UnderWay, WAIT_MS } from './pending-writes.ts'
 
-/** A tenant's name; the answer, which is empty, comes when what that node was storing for it is stored. */
+/**
+ * The request is a tenant name. The empty response is sent once the node's pending writes for that tenant have
+ * finished.
+ */
 const STORED: RequestChannel<Uint8Array, Uint8Array> = {
   ...{ type: 'request', number: CHANNEL.retained, name: 'retained', kind: 'deliveries', lapses: true },
   ...{ request: bytesCodec, answer: bytesCodec },
@@ -12,19 +15,20 @@ const NOTHING = new Uint8Array(0)
 
 export interface OtherNodes {
   peers: Peers
-  /** Tells the nodes with clients that live, now and at each change. */
+  /** Reports the live MQTT nodes, immediately and on every change. */
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
 }
 
 /**
- * Messages that other nodes are storing. Whoever has subscribed since such a message was routed gets it as a retained one: so
- * the first page is read when all of them, begun by then, are stored.
+ * Waits for the retained message writes in flight on other nodes. A client that subscribed just after such a message
+ * was routed can only receive it as a retained message, so its first page must be read after those writes have
+ * finished.
  */
 export class UnderWayElsewhere {
   readonly #peers: Peers
   #nodes: readonly string[] = []
-  /** Asked in this turn: one question serves all who subscribe in it. */
-  readonly #asked = new Map<TenantId, Promise<unknown>>()
+  /** Requests sent in this event loop turn. All subscribers of a tenant in the same turn share one request per node. */
+  readonly #requests = new Map<TenantId, Promise<unknown>>()
 
   constructor({ peers, watchAlive }: OtherNodes, here: UnderWay) {
     this.#peers = peers
@@ -38,20 +42,23 @@ export class UnderWayElsewhere {
     })
   }
 
-  /** Null where nobody else stores anything. A node that does not answer is waited for no longer than a second. */
+  /**
+   * Resolves when the other nodes have finished their pending writes, or after one second. Returns null if there are no
+   * other nodes.
+   */
   ended(tenant: TenantId): Promise<unknown> | null {
     if (this.#nodes.length === 0) return null
-    let asked = this.#asked.get(tenant)
-    if (asked === undefined) {
-      asked = Promise.all(this.#nodes.map((node) => this.#ask(node as HostId, tenant)))
-      this.#asked.set(tenant, asked)
-      this.#peers.beforeFrames(() => void this.#asked.delete(tenant))
+    let pending = this.#requests.get(tenant)
+    if (pending === undefined) {
+      pending = Promise.all(this.#nodes.map((node) => this.#request(node as HostId, tenant)))
+      this.#requests.set(tenant, pending)
+      this.#peers.beforeFrames(() => void this.#requests.delete(tenant))
     }
-    return asked
+    return pending
   }
 
-  #ask(node: HostId, tenant: TenantId): Promise<void> {
-    // Who is out of reach has told nobody here of what it stores.
+  #request(node: HostId, tenant: TenantId): Promise<void> {
+    // Skip an unreachable node: it cannot have routed its pending messages to this node.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

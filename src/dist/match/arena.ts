@@ -1,22 +1,23 @@
 /**
- * Where the tries live: records of 32-bit numbers in chunks, found by a hash index that is chained through them.
+ * Storage for the tries: fixed-size records of 32-bit integers in chunked typed arrays, and an intrusive hash index
+ * over them.
  *
- * A million routes are a few hundred typed arrays: nothing for the garbage collector to walk. Nothing is ever copied
- * to grow, and the index grows and shrinks by one bucket at a time, so that no single change is slow.
+ * A million routes take a few hundred typed arrays, so the garbage collector has almost nothing to trace. Growing never
+ * copies records, and the index resizes one bucket at a time, so no single change is slow.
  *
- * Hot: every match is some ten reads of these (bench/micro/match.ts).
+ * Hot path: a match reads about ten records (bench/micro/match.ts).
  */
 const CHUNK_BITS = 15
 const CHUNK_RECORDS = 1 << CHUNK_BITS
 const CHUNK_MASK = CHUNK_RECORDS - 1
 
-/** Records of `stride` numbers. An id is never 0, so that 0 means none; ids of freed records are given again. */
+/** An arena of records with `stride` integers each. Id 0 is never allocated and means "none". Freed ids are reused. */
 export class Records {
   readonly stride: number
   #chunks: Int32Array[] = []
-  /** Ids from here on were never given. */
+  /** The lowest id that has never been allocated. */
   #fresh = 1
-  /** First of the freed records, chained by their first number. */
+  /** Head of the free list, which is linked through the first field of each record. */
   #free = 0
   #count = 0
 
@@ -28,7 +29,7 @@ export class Records {
     return this.#count
   }
 
-  /** Above every id in use. */
+  /** Exclusive upper bound of the ids in use. */
   get limit(): number {
     return this.#fresh
   }
@@ -37,7 +38,7 @@ export class Records {
     return this.#chunks.length * CHUNK_RECORDS * this.stride * 4
   }
 
-  /** A record of zeros. */
+  /** Allocates a zeroed record and returns its id. */
   alloc(): number {
     this.#count++
     const id = this.#free
@@ -77,13 +78,14 @@ export class Records {
 }
 
 const BUCKETS_MIN = 16
-/** Buckets for each record: longer chains cost more than four bytes. */
+/** Hash buckets per record. A bucket costs only four bytes, which is cheaper than walking longer chains. */
 const BUCKETS_PER_RECORD = 2
 
 /**
- * A set of records, found by hash: chains through one field of the records themselves.
+ * An intrusive hash index: each bucket is a chain linked through one field of the records.
  *
- * The user walks a chain from {@link head} and compares for itself. Buckets grow and shrink one by one.
+ * The caller walks a chain from {@link head} and compares keys itself. The table grows and shrinks one bucket at a
+ * time.
  * Source: Litwin, "Linear hashing: a new tool for file and table addressing", 1980.
  */
 export class HashIndex {
@@ -107,7 +109,7 @@ export class HashIndex {
     return this.#heads.length * CHUNK_RECORDS * 4
   }
 
-  /** The first record of the chain for `hash`; 0 = none. */
+  /** Returns the first record in the chain for `hash`, or 0 if the chain is empty. */
   head(hash: number): number {
     let bucket = hash & this.#mask
     if (bucket >= this.#buckets) bucket &= this.#mask >>> 1
@@ -136,7 +138,7 @@ export class HashIndex {
     for (let i = 0; i < 2 * BUCKETS_PER_RECORD && this.#buckets > wanted; i++) this.#merge()
   }
 
-  /** Gives the new last bucket its share of the bucket that it splits from. */
+  /** Adds one bucket and rehashes the records of the bucket that it splits from. */
   #split(): void {
     const added = this.#buckets++
     if (added > this.#mask) this.#mask = this.#mask * 2 + 1
@@ -188,7 +190,7 @@ export class HashIndex {
   }
 }
 
-/** Spreads two numbers over 32 bits. Source: Appleby, MurmurHash3 (32-bit mix and finalizer), public domain. */
+/** Hashes two integers to 32 bits. Source: Appleby, MurmurHash3 (32-bit mix and finalizer), public domain. */
 export function mix(a: number, b: number): number {
   let h = Math.imul(a, 0xcc9e2d51)
   h = Math.imul((h << 15) | (h >>> 17), 0x1b873593) ^ b

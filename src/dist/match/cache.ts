@@ -12,13 +12,12 @@ interface TenantTopics {
 }
 
 /**
- * Matches of topics that were published to, bounded in bytes over all tenants.
+ * Caches match results by topic, with one byte limit for all tenants.
  *
- * An entry lives until a route changes that concerns its topic, or until room is needed: then the clock hand takes the
- * next one that nobody asked for since it last passed. Whatever ends an entry turns its `alive` false, so that whoever
- * kept it notices.
+ * An entry is removed when a matching route changes, or when the CLOCK algorithm evicts it to free space. Either way
+ * its `alive` flag turns false, so callers that kept the entry know that it is stale.
  *
- * Hot: {@link find} is once per PUBLISH; bench/micro/match.ts.
+ * Hot path: {@link find} runs once per PUBLISH (bench/micro/match.ts).
  */
 export class MatchCache {
   hits = 0
@@ -31,18 +30,20 @@ export class MatchCache {
   #lastEntries: Map<string, CachedTopic> | null = null
   #bytes = 0
   #count = 0
-  /** All entries; null where one was removed. */
+  /** The CLOCK ring of all entries. Null marks a free slot. */
   readonly #ring: (CachedTopic | null)[] = []
   readonly #freeSlots: number[] = []
   #hand = 0
   readonly #found: number[] = []
   readonly #defer: (work: () => void) => void
-  /** Ended in this turn: a message may be on its way by them still. */
+  /**
+   * Entries invalidated in this event loop turn. They are emptied later, because a delivery may still be using them.
+   */
   #ended: CachedTopic[] = []
 
   /**
-   * @param bytesMax approximate bytes of all entries
-   * @param defer runs work after what runs now
+   * @param bytesMax approximate size limit for all entries
+   * @param defer runs work after the current task
    */
   constructor(levels: Interner, bytesMax: number, defer: (work: () => void) => void) {
     this.#defer = defer
@@ -81,10 +82,10 @@ export class MatchCache {
   }
 
   /**
-   * Keeps an entry for a topic that {@link find} does not know. One that is larger than the whole cache is not kept:
-   * its `alive` is false from the first.
+   * Caches the entry of a topic that is not cached yet. An entry larger than the whole cache is not stored, and its
+   * `alive` flag is cleared.
    *
-   * @param levels the topic's, as the interner gave them just now
+   * @param levels the topic's level ids, as just returned by the interner
    */
   add(entry: CachedTopic, levels: LevelBuffer): void {
     if (entry.bytes > this.#bytesMax) {
@@ -96,7 +97,7 @@ export class MatchCache {
       topics = { entries: new Map(), root: this.#trie.addRoot() }
       this.#tenants.set(entry.tenant, topics)
     }
-    assert(!topics.entries.has(entry.topic), 'A topic is cached once')
+    assert(!topics.entries.has(entry.topic), 'The topic must not be cached already')
     const slot = this.#freeSlots.pop() ?? this.#ring.length
     entry.slot = slot
     entry.end = this.#trie.add(topics.root, entry.topic, levels, slot)
@@ -104,25 +105,26 @@ export class MatchCache {
     topics.entries.set(entry.topic, entry)
     this.#count++
     this.#bytes += entry.bytes
-    // After the add: a tenant that loses its last other entry keeps its root.
-    this.#makeRoom(entry)
+    // Evict after adding, so that the tenant's root survives even if all its other entries are evicted.
+    this.#evict(entry)
   }
 
   /**
-   * The entry holds about so many bytes more: with a thousand subscribers, what is derived from it is all that counts. None
-   * counts for more than a quarter of the cache, so that also the topic of a million subscribers is kept.
+   * Adds `bytes` to the accounted size of an entry. With thousands of subscribers, the derived data dominates that
+   * size. An entry is charged at most a quarter of the cache, so that a topic with a million subscribers still stays
+   * cached.
    */
   weigh(entry: CachedTopic, bytes: number): void {
     const counted = Math.min(bytes, Math.floor(this.#bytesMax / 4) - entry.bytes)
     if (!entry.alive || counted <= 0) return
     entry.bytes += counted
     this.#bytes += counted
-    this.#makeRoom(entry)
+    this.#evict(entry)
   }
 
   /**
-   * Ends every entry whose topic `filter` matches; returns how many. Where these are too laborious to find, all entries of
-   * the tenant end: to make them again costs no more than it did to make them.
+   * Removes every entry whose topic matches `filter`, and returns their count. If the search is too expensive, all of
+   * the tenant's entries are removed instead; rebuilding them costs no more than building them did.
    */
   invalidate(tenant: TenantId, filter: string): number {
     const topics = this.#tenants.get(tenant)
@@ -146,12 +148,12 @@ export class MatchCache {
     return count
   }
 
-  /** Ends every entry. */
+  /** Removes all entries. */
   clear(): void {
     for (const entry of this.#ring) if (entry !== null) this.#remove(entry)
   }
 
-  #makeRoom(kept: CachedTopic): void {
+  #evict(kept: CachedTopic): void {
     while (this.#bytes > this.#bytesMax) {
       if (this.#hand >= this.#ring.length) this.#hand = 0
       const entry = this.#ring[this.#hand++]
@@ -178,7 +180,7 @@ export class MatchCache {
 
   #end(entry: CachedTopic): void {
     entry.alive = false
-    // Whoever still holds the ended entry must not hold connections with it.
+    // Drop the derived data, so that a caller holding the stale entry does not keep connections in memory.
     entry.derived = null
     if (this.#ended.push(entry) > 1) return
     this.#defer(() => {

@@ -4,7 +4,7 @@ import { unpackOptions } from '../subscription-options.ts'
 import { KIND_GROUP_INBOX, KIND_GROUP_NODE, KIND_INBOX, KIND_NODE, type RouteLists } from './routes.ts'
 import type { RouteTrie } from './trie.ts'
 
-/** What an entry that matched nothing costs, its place in the cache included. Measured: bench/micro/match.ts. */
+/** Memory of an entry without receivers, including its cache bookkeeping. Measured with bench/micro/match.ts. */
 const ENTRY_BYTES = 450
 const NODE_BYTES = 120
 const FILTER_BYTES = 40
@@ -13,14 +13,14 @@ const GROUP_BYTES = 150
 const MEMBER_BYTES = 80
 const PLUGIN_BYTES = 80
 
-/** What has no nodes, no identifiers and so on shares one empty array: entries that match nothing are the most. */
+/** Shared empty arrays. They save allocations, because most entries match nothing. */
 const NO_IDS: number[] = []
 const NO_NODES: MatchedNode[] = []
 const NO_INBOXES: MatchedInbox[] = []
 const NO_GROUPS: MatchedGroup[] = []
 const NO_PLUGINS: MatchedPlugin[] = []
 
-/** A {@link TopicEntry} and its place in the cache. */
+/** A {@link TopicEntry} with its cache bookkeeping. */
 export class CachedTopic implements TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
@@ -30,13 +30,13 @@ export class CachedTopic implements TopicEntry {
   groups: readonly MatchedGroup[] = NO_GROUPS
   plugins: readonly MatchedPlugin[] = NO_PLUGINS
   derived: unknown = null
-  /** Asked for since the cache's clock hand last passed. */
+  /** The CLOCK reference bit: set on a cache hit, cleared when the hand passes. */
   used = false
-  /** Place in the cache's ring; -1 = not cached. */
+  /** Index in the cache's ring, or -1 if the entry is not cached. */
   slot = -1
-  /** Node of the cache's topic trie where the topic ends. */
+  /** The terminal node of this topic in the cache's topic trie. */
   end = 0
-  /** Approximate bytes of the entry and of all that the cache keeps for it. */
+  /** Approximate memory of the entry and its cache bookkeeping, in bytes. */
   bytes: number
 
   constructor(tenant: TenantId, topic: string) {
@@ -45,7 +45,7 @@ export class CachedTopic implements TopicEntry {
     this.bytes = ENTRY_BYTES + topic.length
   }
 
-  /** Whoever keeps it on, such as a connection that published there once, keeps no receivers with it. */
+  /** Drops the receivers, so that a connection that still holds this stale entry does not keep them in memory. */
   empty(): void {
     this.nodes = NO_NODES
     this.inboxes = NO_INBOXES
@@ -65,34 +65,34 @@ type MergedInbox = {
 }
 
 /**
- * Gathers the routes of the lists that matched a topic into one entry, merging what overlaps.
+ * Builds the match result of a topic from the route lists that matched it, merging overlapping subscriptions.
  *
- * @param count how many of `trie.matched` count
+ * @param count the number of valid elements in `trie.matched`
  */
 export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, count: number): CachedTopic {
   const entry = new CachedTopic(tenant, topic)
   if (count === 0) return entry
-  const gathered = new Gathered(trie.routes)
+  const merger = new RouteMerger(trie.routes)
   for (let i = 0; i < count; i++) {
     const list = trie.matched[i]!
-    gathered.read(trie.head(list), trie.filterOf(list))
+    merger.read(trie.head(list), trie.filterOf(list))
   }
-  if (gathered.nodes.length > 0) entry.nodes = gathered.nodes
-  if (gathered.inboxes.length > 0) entry.inboxes = gathered.inboxes
-  if (gathered.groups.length > 0) entry.groups = gathered.groups
-  if (gathered.plugins.length > 0) entry.plugins = gathered.plugins
-  entry.bytes += gathered.bytes
+  if (merger.nodes.length > 0) entry.nodes = merger.nodes
+  if (merger.inboxes.length > 0) entry.inboxes = merger.inboxes
+  if (merger.groups.length > 0) entry.groups = merger.groups
+  if (merger.plugins.length > 0) entry.plugins = merger.plugins
+  entry.bytes += merger.bytes
   return entry
 }
 
-class Gathered {
+class RouteMerger {
   readonly nodes: MergedNode[] = []
   readonly inboxes: MergedInbox[] = []
   readonly groups: MergedGroup[] = []
   readonly plugins: MatchedPlugin[] = []
   bytes = 0
   readonly #routes: RouteLists
-  /** Inboxes of the filters before this one; null until one had inboxes. An inbox is in one filter's list once. */
+  /** Inboxes matched by earlier filters, or null until there are any. An inbox occurs at most once per filter. */
   #byInbox: Map<string, MergedInbox> | null = null
 
   constructor(routes: RouteLists) {
@@ -106,7 +106,7 @@ class Gathered {
       this.#byInbox = new Map()
       for (const inbox of this.inboxes) this.#byInbox.set(inbox.inbox, inbox)
     }
-    /** Key of a group to its place in `groups`. */
+    /** Maps a group key to its element of `groups`. */
     let byGroup: Map<number, MergedGroup> | null = null
     this.bytes += filter.length + FILTER_BYTES
     for (let id = head; id !== 0; id = this.#routes.next(id)) {
@@ -135,7 +135,7 @@ class Gathered {
       this.#byInbox.set(this.inboxes[i]!.inbox, this.inboxes[i]!)
   }
 
-  /** There are as many nodes as the cluster has, so that a walk is quicker than a map. */
+  /** Uses a linear search: the list is no longer than the cluster has nodes, so this is faster than a map. */
   #addNode(node: string, filter: string): void {
     this.bytes += NODE_BYTES
     for (const known of this.nodes) {
@@ -155,7 +155,7 @@ class Gathered {
     const known = this.#byInbox?.get(inbox)
     if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
     else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // The routes so far are of a session that is gone: only what the newest one subscribed to counts.
+    // The routes seen so far belong to an earlier session. Only the newest incarnation's subscriptions count.
     else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
   }
 

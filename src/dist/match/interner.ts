@@ -6,13 +6,13 @@ const CHAIN = 2
 const TEXT_CHUNK_BITS = 12
 const TEXT_CHUNK_MASK = (1 << TEXT_CHUNK_BITS) - 1
 const SLASH = 0x2f
-/** Per text: the string's header, its pointer, rounding. */
+/** Memory overhead per string: header, pointer and alignment. */
 const TEXT_OVERHEAD_BYTES = 32
 
 /**
- * Texts as numbers: each is held once, counted, and given back with its last holder.
+ * Maps strings to integer ids. Each string is stored once, reference-counted, and freed with its last reference.
  *
- * It looks texts up inside of longer ones (the levels of a topic) without cutting them out.
+ * It can look up a substring, such as a topic level, without allocating a slice.
  */
 export class Interner {
   readonly #records = new Records(3)
@@ -21,7 +21,7 @@ export class Interner {
   #textBytes = 0
   readonly #seed: number
 
-  /** @param seed any number; a random one, so that nobody can choose texts that collide */
+  /** @param seed hash seed; use a random one, so that clients cannot choose colliding strings */
   constructor(seed: number) {
     this.#seed = seed | 0
   }
@@ -38,14 +38,14 @@ export class Interner {
     return this.#texts[id >>> TEXT_CHUNK_BITS]![id & TEXT_CHUNK_MASK]!
   }
 
-  /** Id of `source[from, to)`; 0 where nobody holds it. */
+  /** Returns the id of `source[from, to)`, or 0 if it is not interned. */
   find(source: string, from = 0, to = source.length): number {
     let hash = this.#seed
     for (let i = from; i < to; i++) hash = Math.imul(hash ^ source.charCodeAt(i), 0x01000193)
     return this.#find(mix(hash, to - from), source, from, to)
   }
 
-  /** Id of `source[from, to)`, held once more: to be released. */
+  /** Interns `source[from, to)` and returns its id. The caller must release the reference. */
   acquire(source: string, from = 0, to = source.length): number {
     let hash = this.#seed
     for (let i = from; i < to; i++) hash = Math.imul(hash ^ source.charCodeAt(i), 0x01000193)
@@ -84,7 +84,9 @@ export class Interner {
     if (this.#records.count === 0) this.#texts = []
   }
 
-  /** Writes the id of each level of a topic (0 = nobody holds it) into `levels`; returns their number. */
+  /**
+   * Writes the id of each level of a topic into `levels` (0 if the level is not interned), and returns the level count.
+   */
   levelsOf(topic: string, levels: LevelBuffer): number {
     const length = topic.length
     levels.reserve(length)
@@ -118,14 +120,14 @@ export class Interner {
   }
 }
 
-/** The levels of one topic or filter: their ids, and where they start in it. Reused from topic to topic. */
+/** A reusable buffer for the level ids and level offsets of one topic or filter. */
 export class LevelBuffer {
   ids = new Int32Array(64)
   /** `starts[count]` is one past the end, as if a level followed. */
   starts = new Int32Array(65)
   count = 0
 
-  /** Makes room for a text of `length` characters. */
+  /** Ensures capacity for a topic of `length` characters. */
   reserve(length: number): void {
     if (length + 2 <= this.ids.length) return
     this.ids = new Int32Array(length * 2)
@@ -133,7 +135,7 @@ export class LevelBuffer {
   }
 }
 
-/** A text of its own: V8 would keep the whole topic alive for a slice of it. */
+/** Copies a string, because a V8 sliced string would keep the whole topic in memory. */
 function copyOf(text: string): string {
   const copy = Buffer.from(text).toString()
   return copy === text ? copy : text

@@ -5,20 +5,20 @@ import { packOptions, unpackOptions } from '../subscription-options.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 
-/** The trie's list that the route is in; see `trie.ts`. */
+/** The trie list that contains the route; see `trie.ts`. */
 const LIST = 0
 /** Name of the node, inbox, plugin's receiver or group member. */
 const NAME = 1
-/** `id of the group's or the plugin broker's name | kind 3 bits`. */
+/** The id of the group or plugin broker name, with the receiver kind in the low 3 bits. */
 const KIND = 2
-/** Packed options of an inbox, count of a group's node. */
+/** The packed subscription options of an inbox, or the member count of a node in a group. */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
 const INCARNATION_LOW = 5
 const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
-/** Number of the load that saw the route last. */
+/** Sequence number of the last range load that saw this route. */
 const STAMP = 9
 const STRIDE = 10
 
@@ -27,15 +27,15 @@ export const KIND_INBOX = 1
 export const KIND_PLUGIN = 2
 export const KIND_GROUP_NODE = 3
 export const KIND_GROUP_INBOX = 4
-/** Added to the kinds of a group where it is ordered. */
+/** Added to a group kind if the group is ordered. */
 const ORDERED = 2
 const KIND_BITS = 3
 const KIND_MASK = 7
 
 /**
- * The routes of all filters: doubly linked lists of records, one list a filter, found by (list, receiver).
+ * The routes of all filters, stored as one doubly linked list per filter and indexed by (list, receiver).
  *
- * A million inboxes on one filter and a million filters with one inbox cost the same: no list is ever searched.
+ * No list is ever searched, so a million inboxes on one filter cost the same as a million filters with one inbox each.
  */
 export class RouteLists {
   readonly #records = new Records(STRIDE)
@@ -50,7 +50,7 @@ export class RouteLists {
     return this.#records.count
   }
 
-  /** Above every id in use: for walks over all routes. */
+  /** Exclusive upper bound of the route ids in use, for scans over all routes. */
   get limit(): number {
     return this.#records.limit
   }
@@ -59,7 +59,7 @@ export class RouteLists {
     return this.#records.bytes + this.#index.bytes + this.#names.bytes
   }
 
-  /** The route of `receiver` in `list`; 0 = none. */
+  /** Returns the route of `receiver` in `list`, or 0 if there is none. */
   find(list: number, receiver: Receiver): number {
     const name = this.#names.find(nameOf(receiver))
     const owner = ownerOf(receiver)
@@ -73,7 +73,7 @@ export class RouteLists {
     return 0
   }
 
-  /** Adds a route at the front of `list`, whose first one was `head`; returns the new first one. */
+  /** Prepends a route to `list`, whose current first route is `head`. Returns the new head. */
   add(list: number, head: number, receiver: Receiver): number {
     const id = this.#records.alloc()
     const owner = ownerOf(receiver)
@@ -87,7 +87,7 @@ export class RouteLists {
     return id
   }
 
-  /** Writes what is not in the key of a route; true where a match looks different for it. */
+  /** Updates the non-key fields of a route. Returns true if that changes match results. */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const detail = detailOf(receiver) | 0
     const high = Math.floor(incarnation / 0x1_0000_0000)
@@ -101,7 +101,7 @@ export class RouteLists {
     return changed
   }
 
-  /** Takes a route out of its list, whose first one was `head`; returns the first one of what is left. */
+  /** Unlinks a route from its list, whose current first route is `head`. Returns the new head. */
   remove(id: number, head: number): number {
     const next = this.#records.get(id, NEXT)
     const previous = this.#records.get(id, PREVIOUS)
@@ -119,7 +119,7 @@ export class RouteLists {
     return this.#records.get(id, NEXT)
   }
 
-  /** The list of the route; 0 where `id` is not in use. */
+  /** Returns the list that contains the route, or 0 if `id` is not in use. */
   list(id: number): number {
     return this.#records.get(id, NAME) === 0 ? 0 : this.#records.get(id, LIST)
   }
@@ -128,7 +128,7 @@ export class RouteLists {
     return this.#records.get(id, STAMP)
   }
 
-  /** One of the KIND_ constants: a group's without its order. */
+  /** Returns one of the KIND_ constants. Ordered and unordered groups have the same kind. */
   kind(id: number): number {
     const kind = this.#records.get(id, KIND) & KIND_MASK
     return kind > KIND_GROUP_INBOX ? kind - ORDERED : kind
@@ -138,7 +138,7 @@ export class RouteLists {
     return (this.#records.get(id, KIND) & KIND_MASK) > KIND_GROUP_INBOX
   }
 
-  /** The same number for the routes of one group: its name and its order, as long as they live. */
+  /** Returns a number that identifies the route's group (name and ordering) for as long as the group has routes. */
   groupKey(id: number): number {
     const kind = this.#records.get(id, KIND)
     return ((kind >>> KIND_BITS) << 1) | ((kind & KIND_MASK) > KIND_GROUP_INBOX ? 1 : 0)
@@ -191,7 +191,7 @@ function hashOf(list: number, name: number, kind: number): number {
   return mix(mix(list, name), kind)
 }
 
-/** Whether a match carries the incarnation. */
+/** Whether match results include the incarnation for this kind of receiver. */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN
 }
@@ -226,7 +226,7 @@ function nameOf(receiver: Receiver): string {
   }
 }
 
-/** The second name of a receiver; '' where it has one only. */
+/** Returns the group or plugin broker name of a receiver, or '' if it has neither. */
 function ownerOf(receiver: Receiver): string {
   if (receiver.kind === 'group') return receiver.group
   return receiver.kind === 'plugin' ? receiver.broker : ''

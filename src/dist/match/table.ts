@@ -11,40 +11,43 @@ import { Interner, LevelBuffer } from './interner.ts'
 import { RouteTrie } from './trie.ts'
 
 export interface RouteTableOptions {
-  /** Runs `work` later, when what is more urgent has had its turn (`setImmediate`). */
+  /** Runs `work` after pending I/O, as `setImmediate` does. */
   defer: (work: () => void) => void
-  /** Monotonic milliseconds: for the length of slices. */
+  /** Monotonic time in ms, used to limit the duration of a slice of background work. */
   now: () => number
-  /** Most approximate bytes of the match cache. */
+  /** Approximate size limit of the match cache, in bytes. */
   cacheBytesMax: number
-  /** Any number, best a random one: hashes of texts start from it. */
+  /** Seed for string hashes. It should be random. */
   seed: number
 }
 
-/** Most milliseconds of loading or sweeping at a time. */
+/** Maximum duration of one slice of loading or sweeping, in ms. */
 const SLICE_MS = 10
-/** Routes between two looks at the clock. */
-const ROUTES_PER_LOOK = 128
-/** Routes that are passed in one go where few are looked for: about 1 ms. */
-const ROUTES_PASSED_MAX = 20_000
+/** Number of routes processed between two clock reads. */
+const ROUTES_PER_CLOCK_READ = 128
+/** Maximum routes scanned per call when searching for a few of them (about 1 ms). */
+const ROUTES_SCANNED_MAX = 20_000
 
 type TableStats = Omit<DistStats, 'publishesWaiting' | 'publishesWaited' | 'publishesRefused'>
 
 interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
-  /** Number of the load; routes in its boundary with a lower stamp are not in the range any more. */
+  /**
+   * Sequence number of this load. A route within the range's boundaries that has a lower stamp is no longer stored in
+   * it.
+   */
   stamp: number
-  /** Next key to load; null = loaded. */
+  /** The next key to load, or null once the range is fully loaded. */
   next: Uint8Array | null
 }
 
 /**
- * The node's derived state of `dist`: the routes of all ranges that it holds, in one trie, and the match cache.
+ * The in-memory route table of a node: one trie with the routes of all local `dist` replicas, and the match cache.
  *
- * Routes come by {@link opened} in slices and by {@link applied} at once. A slice reads what is stored now and runs to
- * its end, so the two never disagree. What a range that closed had brought is swept later, if no other range covers it
- * then: at a split or merge nothing is lost in between.
+ * Stored routes are loaded in slices after {@link opened}, and changes take effect immediately in {@link applied}. Each
+ * slice reads the current state without yielding, so the two sources never conflict. The routes of a closed range are
+ * swept later, and only if no other range covers them by then, so no route disappears during a split or merge.
  */
 export class RouteTable implements RangeObserver<RouteChange> {
   readonly groupQueues = new GroupQueueIndex()
@@ -56,11 +59,11 @@ export class RouteTable implements RangeObserver<RouteChange> {
   readonly #ranges = new Map<string, OpenRange>()
   #stamp = 0
   #loading: OpenRange[] = []
-  /** True while the trie may hold routes of a range that closed. */
+  /** True while the trie may contain routes of a closed range. */
   #leftovers = false
-  /** True while such routes may lie in a range that opened since. */
-  #doubtful = false
-  /** Next route to look at; 0 = no sweep under way. */
+  /** True while routes of a closed range may lie within a range that has opened since. */
+  #mayHaveStaleRoutes = false
+  /** The next route id to sweep, or 0 if no sweep is in progress. */
   #sweep = 0
   #scheduled = false
 
@@ -69,7 +72,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#clear()
   }
 
-  /** Everything that matches: from the cache, or from the trie once. */
+  /** Returns all receivers of a topic, from the cache or, on a miss, from the trie. */
   match(tenant: TenantId, topic: string): TopicEntry {
     return this.#cache.find(tenant, topic) ?? this.#matchNew(tenant, topic)
   }
@@ -82,14 +85,14 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#cache.weigh(entry as CachedTopic, bytes)
   }
 
-  /** True when exactly the routes that there are match: all ranges are open here, and loaded. */
+  /** True when the table contains exactly the stored routes: all ranges are open and loaded on this node. */
   ready(): boolean {
-    if (this.#loading.length > 0 || this.#doubtful) return false
+    if (this.#loading.length > 0 || this.#mayHaveStaleRoutes) return false
     const spans = Array.from(this.#ranges.values(), ({ descriptor: { start, end } }) => ({ start, end, held: true }))
     return tiles(spans, FIRST_KEY, LAST_KEY)
   }
 
-  /** True when every route of that range here can match. */
+  /** Whether all routes of the range have been loaded into the trie. */
   isLoaded(range: string): boolean {
     return this.#ranges.get(range)?.next === null
   }
@@ -106,21 +109,21 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
   }
 
-  /** Resolves when what is more urgent has had its turn. */
+  /** Yields to the event loop. */
   rested(): Promise<void> {
     return new Promise((resolve) => this.#options.defer(resolve))
   }
 
   /**
-   * Some routes of a node that are older than `incarnation`, from the `from`th on; `next` 0 = all were looked at. There may be
-   * millions of others: {@link rested} between two calls.
+   * Returns up to `limit` routes of a node that are older than `incarnation`, scanning from route id `from`. `next` is
+   * 0 when the scan is complete. The table may have millions of routes, so await {@link rested} between calls.
    */
   olderRoutes(node: string, incarnation: number, from: number, limit: number): { routes: Route[]; next: number } {
     const { routes } = this.#trie
     const found: Route[] = []
     const first = Math.max(1, from)
     for (let id = first; id < routes.limit; id++) {
-      if (id - first === ROUTES_PASSED_MAX) return { routes: found, next: id }
+      if (id - first === ROUTES_SCANNED_MAX) return { routes: found, next: id }
       const list = routes.list(id)
       if (list === 0 || routes.incarnation(id) >= incarnation) continue
       const receiver = routes.receiver(id)
@@ -134,11 +137,11 @@ export class RouteTable implements RangeObserver<RouteChange> {
 
   opened(descriptor: RangeDescriptor, reader: Reader): void {
     this.#forget(descriptor.id)
-    if (this.#leftovers) this.#doubtful = true
+    if (this.#leftovers) this.#mayHaveStaleRoutes = true
     this.#load({ descriptor, reader, stamp: ++this.#stamp, next: descriptor.start ?? new Uint8Array(0) })
   }
 
-  /** What is loaded stays: only a part that the parent had not come to is loaded by the child. */
+  /** Keeps the loaded routes after a split. The child loads only the keys that the parent had not reached. */
   split(parent: RangeDescriptor, descriptor: RangeDescriptor, reader: Reader): void {
     const from = this.#ranges.get(parent.id)
     if (from === undefined) return this.opened(descriptor, reader)
@@ -150,7 +153,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     else this.#load(child)
   }
 
-  /** What is loaded stays: only where something of the two is not, all is loaded again. */
+  /** Keeps the loaded routes after a merge. If either side was not fully loaded, the merged range is loaded again. */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     const into = this.#ranges.get(left.id)
     const from = this.#ranges.get(right.id)
@@ -233,7 +236,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     })
   }
 
-  /** One slice: loads first, then what is to be swept. */
+  /** Runs one slice of background work: loading first, then sweeping. */
   #work(): void {
     const until = this.#options.now() + SLICE_MS
     while (this.#loading.length > 0) {
@@ -244,7 +247,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     if (this.#sweep !== 0 && !this.#sweepUntil(until)) this.#schedule()
   }
 
-  /** Loads until the time is up; true when the range is loaded. */
+  /** Loads routes until the time `until`. Returns true once the range is fully loaded. */
   #loadUntil(range: OpenRange, until: number): boolean {
     const { next: start, reader, descriptor } = range
     if (!within(start!, { end: descriptor.end })) {
@@ -253,10 +256,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
     const cursor = reader.cursor({ start: start!, end: descriptor.end })
     try {
-      let looked = 0
+      let scanned = 0
       for (let found = cursor.seek(start!); found; found = cursor.next()) {
         this.#add(readRoute(cursor.key, cursor.value), range.stamp)
-        if (++looked % ROUTES_PER_LOOK !== 0 || this.#options.now() < until) continue
+        if (++scanned % ROUTES_PER_CLOCK_READ !== 0 || this.#options.now() < until) continue
         range.next = keyAfter(cursor.key)
         return false
       }
@@ -267,13 +270,13 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return true
   }
 
-  /** Removes the routes that no open range has; true when all were looked at. */
+  /** Removes routes that no open range contains, until the time `until`. Returns true once the sweep is complete. */
   #sweepUntil(until: number): boolean {
     if (this.#ranges.size === 0) this.#clear()
     const { routes } = this.#trie
-    let looked = 0
+    let scanned = 0
     for (let id = this.#sweep; id < routes.limit; id++) {
-      if (++looked % ROUTES_PER_LOOK === 0 && this.#options.now() >= until) {
+      if (++scanned % ROUTES_PER_CLOCK_READ === 0 && this.#options.now() >= until) {
         this.#sweep = id
         return false
       }
@@ -289,7 +292,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
     this.#sweep = 0
     this.#leftovers = false
-    this.#doubtful = false
+    this.#mayHaveStaleRoutes = false
     return true
   }
 
@@ -301,7 +304,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 }
 
-/** The node that a route leads to; null for inboxes and plugins. */
+/** Returns the node that a route delivers to, or null for inboxes and plugins. */
 function nodeOf(receiver: Receiver): string | null {
   if (receiver.kind === 'node') return receiver.node
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.node : null

@@ -4,7 +4,7 @@ import { type Interner, LevelBuffer } from './interner.ts'
 const PARENT = 0
 const LEVEL = 1
 const CHAIN = 2
-/** First child; of an end, the number of its topic. */
+/** The first child. In a terminal node, this field holds the topic's number instead. */
 const CHILD = 3
 const NEXT = 4
 const PREVIOUS = 5
@@ -14,7 +14,7 @@ const PEER_PREVIOUS = 8
 const CHILDREN = 9
 const STRIDE = 10
 
-/** Peers: the nodes of one level at one depth of one root. */
+/** Fields of a peer list. Peers are the nodes under one root that have the same level text at the same depth. */
 const PEERS_ROOT = 0
 const PEERS_DEPTH = 1
 const PEERS_LEVEL = 2
@@ -23,28 +23,36 @@ const PEERS_HEAD = 4
 const PEERS_COUNT = 5
 const PEERS_STRIDE = 6
 
-/** The level that ends a topic, so that "exactly two levels" is found like any other text. Texts begin at 1. */
+/**
+ * Level id of the terminal node that ends each topic, so that a topic's length is matched like a literal level. Real
+ * ids start at 1.
+ */
 const END = 0
-/** `+` and `#` where a filter's levels have ids. */
+/** Pseudo level ids for `+` and `#`. */
 const ONE = -1
 const MANY = -2
 const NOWHERE = -1
 
-/** Nodes that a search may look at in vain, and so many more for each topic that it finds: some 0.2 ms. */
-const VAIN_MAX = 4_096
-const VAIN_PER_FOUND = 16
+/**
+ * Search budget: the base number of nodes that a search may visit (about 0.2 ms), and the extra allowance per topic
+ * found.
+ */
+const VISITS_MAX = 4_096
+const VISITS_PER_FOUND = 16
 
 const DOLLAR = 0x24
 const HASH = 0x23
 const PLUS = 0x2b
 
 /**
- * A set of topics, searched by filter: the reverse of the route trie. It tells which cached topics a route concerns.
+ * A set of topics that is searched by filter, the inverse of the route trie. It finds the cached topics that a route
+ * change affects.
  *
- * Topics are a trie of levels with an end each. Where a filter has `+`, the search either walks the children or, where
- * they are fewer, the peers: the nodes that have the filter's next text at its depth, whatever is above them. So `a/+/b`
- * costs what the rarer of "children of a" and "b at depth 2" costs, and a filter whose text occurs nowhere costs nothing.
- * Clients choose both topics and filters: a search that finds little for all that it looks at is given up.
+ * Each topic is a path of levels with a terminal node. At a `+`, the search walks either the children or the peers,
+ * whichever are fewer. Peers are all nodes that have one of the filter's later literal levels at the right depth. So
+ * `a/+/b` costs the smaller of "children of a" and "b at depth 2", and a filter with a literal that occurs nowhere
+ * costs nothing. Clients control both topics and filters, so a search that visits many nodes and finds few topics is
+ * aborted.
  */
 export class TopicTrie {
   readonly #levels: Interner
@@ -57,12 +65,15 @@ export class TopicTrie {
     peersHash(this.#peers.get(id, PEERS_ROOT), this.#peers.get(id, PEERS_DEPTH), this.#peers.get(id, PEERS_LEVEL)),
   )
   readonly #buffer = new LevelBuffer()
-  /** Pairs of node and depth still to be looked at. */
+  /** Pairs of (node, depth) that remain to be visited. */
   readonly #stack: number[] = []
-  /** By level of the filter: peers of the rarest text from there on (0 = only wildcards), and their depth. */
+  /**
+   * For each level of the filter: the peer list of the rarest literal from that level on (0 if only wildcards follow),
+   * and its depth.
+   */
   readonly #rarest: number[] = []
-  /** Nodes that the search under way has looked at. */
-  #looked = 0
+  /** Number of nodes visited by the current search. */
+  #visited = 0
 
   /** @param levels shared with the route trie */
   constructor(levels: Interner) {
@@ -83,10 +94,10 @@ export class TopicTrie {
   }
 
   /**
-   * Adds a topic that is not there yet; returns its end, by which it is removed.
+   * Adds a new topic. Returns its terminal node, which is the handle for removing it.
    *
-   * @param levels the topic's level ids as the interner gave them just now
-   * @param name what {@link find} gives for it
+   * @param levels the topic's level ids, as just returned by the interner
+   * @param name the number that {@link find} reports for this topic
    */
   add(root: number, topic: string, levels: LevelBuffer, name: number): number {
     let node = root
@@ -121,17 +132,20 @@ export class TopicTrie {
     } while (nodes.get(node, CHILDREN) === 0)
   }
 
-  /** Appends the names of all topics that `filter` matches; false where it gave up before it had them all. */
+  /**
+   * Appends the names of all topics that match `filter`. Returns false if the search exceeded its budget and is
+   * incomplete.
+   */
   find(root: number, filter: string, names: number[]): boolean {
     const count = this.#levels.levelsOf(filter, this.#buffer)
     if (!this.#prepare(root, filter, count)) return true
     const { ids } = this.#buffer
     const stack = this.#stack
     const before = names.length
-    this.#looked = 0
+    this.#visited = 0
     stack.push(root, 0)
     while (stack.length > 0) {
-      if (++this.#looked > VAIN_MAX + VAIN_PER_FOUND * (names.length - before)) {
+      if (++this.#visited > VISITS_MAX + VISITS_PER_FOUND * (names.length - before)) {
         stack.length = 0
         return false
       }
@@ -150,7 +164,10 @@ export class TopicTrie {
     return true
   }
 
-  /** Marks the wildcards and finds the rarest text after each level; false where a text of the filter is in no topic. */
+  /**
+   * Marks the wildcards and finds the rarest literal from each level on. Returns false if a literal of the filter
+   * occurs in no topic.
+   */
   #prepare(root: number, filter: string, count: number): boolean {
     const { ids, starts } = this.#buffer
     for (let i = 0; i < count; i++) {
@@ -177,7 +194,7 @@ export class TopicTrie {
     return true
   }
 
-  /** Every topic below the node. */
+  /** Appends the names of all topics below the node. */
   #collect(node: number, depth: number, names: number[]): void {
     const nodes = this.#nodes
     const stack = this.#stack
@@ -195,7 +212,10 @@ export class TopicTrie {
     }
   }
 
-  /** Goes on below the node past a `+`: by its children, or from the rarest of the filter's further texts upwards. */
+  /**
+   * Continues the search past a `+`: down through the node's children, or up from the peers of the rarest later
+   * literal.
+   */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
     const peers = this.#rarest[depth * 2]!
@@ -209,7 +229,7 @@ export class TopicTrie {
     }
   }
 
-  /** Those of the peers, which are at `peerDepth`, that the filter leads to from the node at `depth`. */
+  /** Pushes the peers at `peerDepth` whose path up to `node` (at `depth`) matches the filter. */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes
     const { ids } = this.#buffer
@@ -223,7 +243,7 @@ export class TopicTrie {
       }
       const leadsThere = at === depth && nodes.get(child, PARENT) === node && (depth > 0 || !this.#isReserved(child))
       if (leadsThere) this.#stack.push(above, peerDepth)
-      else this.#looked++
+      else this.#visited++
     }
   }
 

@@ -12,9 +12,9 @@ const CHAIN = 2
 const PLUS = 3
 /** First route of the filter that ends here. */
 const ROUTES = 4
-/** First route of the filter that goes on with `#` here and ends: `#` has no node of its own. */
+/** First route of the filter that ends with `#` below this node. `#` has no node of its own. */
 const HASH_ROUTES = 5
-/** Children other than `+`. */
+/** Number of children other than `+`. */
 const CHILDREN = 6
 const STRIDE = 7
 
@@ -23,13 +23,14 @@ const HASH = 0x23
 const PLUS_SIGN = 0x2b
 
 /**
- * The routes of every tenant as a trie of levels: what {@link topicMatches} says, for a million filters at once.
+ * A trie of the topic filters of all tenants. It gives the same results as {@link topicMatches}, for millions of
+ * filters at a time.
  *
- * A node is seven numbers in an arena; a child is found by hash of (parent, level id). Each tenant has a root of its
- * own. A filter's routes are a list: number `2 * node`, or `2 * node + 1` where the filter ends with `#` below the node.
- * What a removed filter held goes back to the arena and to the interner at once.
+ * A node is seven integers in an arena, and a child is found by the hash of (parent, level id). Each tenant has its own
+ * root. The routes of a filter form a list, numbered `2 * node`, or `2 * node + 1` if the filter ends with `#` below
+ * the node. Removing a filter frees its nodes and interned levels immediately.
  *
- * Hot: bench/micro/match.ts gives bytes a filter and nanoseconds a match.
+ * Hot path: bench/micro/match.ts measures bytes per filter and nanoseconds per match.
  */
 export class RouteTrie {
   readonly routes: RouteLists
@@ -41,13 +42,13 @@ export class RouteTrie {
   readonly #roots = new Map<TenantId, number>()
   readonly #tenants = new Map<number, TenantId>()
   #filters = 0
-  /** Pairs of node and depth still to be looked at. */
+  /** Pairs of (node, depth) that remain to be visited. */
   #stack = new Int32Array(256)
-  /** Lists that matched, of the last {@link match}. */
+  /** The route lists found by the last {@link match}. */
   matched = new Int32Array(64)
   readonly #buffer = new LevelBuffer()
 
-  /** @param levels shared with the cache, so that a topic is taken apart once */
+  /** @param levels shared with the cache, so that a topic is split into levels only once */
   constructor(levels: Interner, seed: number) {
     this.#levels = levels
     this.routes = new RouteLists(seed)
@@ -57,12 +58,12 @@ export class RouteTrie {
     return this.#filters
   }
 
-  /** Without the levels. */
+  /** Memory in bytes, excluding the interned levels. */
   get bytes(): number {
     return this.#nodes.bytes + this.#index.bytes + this.routes.bytes
   }
 
-  /** Adds the route or replaces it; true where a match looks different for it. */
+  /** Adds or replaces a route. Returns true if that changes match results. */
   add(tenant: TenantId, filter: string, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const list = this.#listFor(tenant, filter)
     const head = this.#head(list)
@@ -75,7 +76,7 @@ export class RouteTrie {
     return true
   }
 
-  /** True where there was such a route. */
+  /** Removes a route. Returns true if it existed. */
   remove(tenant: TenantId, filter: string, receiver: Receiver): boolean {
     const list = this.#findList(tenant, filter)
     const id = list === 0 ? 0 : this.routes.find(list, receiver)
@@ -93,7 +94,7 @@ export class RouteTrie {
     this.#prune(list >>> 1)
   }
 
-  /** First route of a list; 0 = none. */
+  /** Returns the first route of a list, or 0 if it is empty. */
   head(list: number): number {
     return this.#head(list)
   }
@@ -104,7 +105,7 @@ export class RouteTrie {
     return this.#tenants.get(node)!
   }
 
-  /** The filter whose routes a list holds. */
+  /** Reconstructs the topic filter of a route list. */
   filterOf(list: number): string {
     let filter = (list & 1) === 1 ? '#' : ''
     let joined = filter !== ''
@@ -120,9 +121,9 @@ export class RouteTrie {
   }
 
   /**
-   * Finds every list whose filter matches the topic; returns their number, the lists are in {@link matched}.
+   * Stores every route list whose filter matches the topic in {@link matched}, and returns their count.
    *
-   * @param levels the topic's level ids, as `Interner.levelsOf` gives them
+   * @param levels the topic's level ids, from `Interner.levelsOf`
    */
   match(tenant: TenantId, topic: string, levels: LevelBuffer): number {
     const root = this.#roots.get(tenant)
@@ -164,7 +165,7 @@ export class RouteTrie {
     }
   }
 
-  /** The list of a filter, with the nodes that lead to it. */
+  /** Returns the route list of a filter, creating trie nodes as needed. */
   #listFor(tenant: TenantId, filter: string): number {
     const levels = this.#buffer
     const count = this.#levels.levelsOf(filter, levels)
@@ -185,7 +186,7 @@ export class RouteTrie {
     return node * 2
   }
 
-  /** The list of a filter; 0 where no node leads to it. */
+  /** Returns the route list of a filter, or 0 if the filter is not in the trie. */
   #findList(tenant: TenantId, filter: string): number {
     const levels = this.#buffer
     const count = this.#levels.levelsOf(filter, levels)
@@ -222,7 +223,7 @@ export class RouteTrie {
     return node
   }
 
-  /** Takes over the caller's hold on `level`. */
+  /** Takes over the caller's interner reference to `level`. */
   #addChild(parent: number, level: number): number {
     const node = this.#nodes.alloc()
     this.#nodes.set(node, PARENT, parent)
@@ -232,7 +233,7 @@ export class RouteTrie {
     return node
   }
 
-  /** Frees the node and those above it that lead nowhere any more. */
+  /** Frees the node and its ancestors as long as they have no routes and no children. */
   #prune(from: number): void {
     const nodes = this.#nodes
     let node = from

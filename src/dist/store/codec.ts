@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Route } from '../contract.ts'
 import { readRoute, routeKey, routeValue } from './schema.ts'
 
-/** One route change on its way through a range: as words for the effects, as bytes for the log and the engine. */
+/** One route change, both decoded (for the effects) and encoded (for the Raft log and the storage engine). */
 export interface RouteCommand {
   op: 'add' | 'remove'
   route: Route
@@ -11,15 +11,17 @@ export interface RouteCommand {
 }
 
 /**
- * A batch in the log. Keys of one batch mostly begin alike (tenant, common levels), so that each names only what
- * differs from the one before:
+ * Format of a batch in the Raft log. Keys in a batch usually share a prefix (tenant and leading levels), so each key
+ * stores only the part that differs from the previous one:
  *
  *     version u8 | count varint | { op u8 | shared varint | rest varint | rest of key | value length u8 | value }
  */
 const BATCH_VERSION = 1
 const OP_ADD = 1
 const OP_REMOVE = 2
-/** op, two varints of at most 3 bytes (a key has at most 200 KB), value length. */
+/**
+ * Maximum overhead per command: the op, two varints of up to 3 bytes (keys are at most 200 KB), and the value length.
+ */
 const COMMAND_OVERHEAD_BYTES = 8
 const HEADER_BYTES = 6
 
@@ -49,7 +51,7 @@ export function encodeCommands(commands: readonly RouteCommand[]): Uint8Array {
   return target.subarray(0, at)
 }
 
-/** The reverse of {@link encodeCommands}; throws STORAGE_FAILED on bytes that are not a batch of routes. */
+/** Decodes the output of {@link encodeCommands}. Throws STORAGE_FAILED if the bytes are not a valid batch. */
 export function decodeCommands(entry: Uint8Array): RouteCommand[] {
   const source = new Source(entry)
   const version = source.byte()
@@ -61,7 +63,7 @@ export function decodeCommands(entry: Uint8Array): RouteCommand[] {
     const op = source.byte()
     if (op !== OP_ADD && op !== OP_REMOVE) throw damaged(`unknown operation ${op}`)
     const shared = source.varint()
-    if (shared > last.length) throw damaged('a key shares more bytes than the one before has')
+    if (shared > last.length) throw damaged('a shared prefix is longer than the previous key')
     const rest = source.take(source.varint())
     const key = new Uint8Array(shared + rest.length)
     key.set(last.subarray(0, shared))
@@ -74,7 +76,7 @@ export function decodeCommands(entry: Uint8Array): RouteCommand[] {
   return commands
 }
 
-/** Reads a batch from front to back; never past its end. */
+/** A sequential, bounds-checked reader for a batch. */
 class Source {
   readonly #bytes: Uint8Array
   #at = 0
@@ -85,7 +87,7 @@ class Source {
 
   byte(): number {
     const value = this.#bytes[this.#at++]
-    if (value === undefined) throw damaged('it is cut short')
+    if (value === undefined) throw damaged('it is truncated')
     return value
   }
 
@@ -96,19 +98,19 @@ class Source {
       value += (byte & 0x7f) * scale
       if (byte < 0x80) return value
     }
-    throw damaged('a number is too long')
+    throw damaged('a varint is too long')
   }
 
   take(length: number): Uint8Array {
     const end = this.#at + length
-    if (end > this.#bytes.length) throw damaged('it is cut short')
+    if (end > this.#bytes.length) throw damaged('it is truncated')
     const taken = this.#bytes.subarray(this.#at, end)
     this.#at = end
     return taken
   }
 
   end(): void {
-    if (this.#at !== this.#bytes.length) throw damaged('bytes follow the last command')
+    if (this.#at !== this.#bytes.length) throw damaged('trailing bytes after the last command')
   }
 }
 

@@ -6,33 +6,33 @@ import type { Route, RouteChange } from '../contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
 import { incarnationOf, keyAfter, readRoute, tenantEnd, tenantStart } from './schema.ts'
 
-/** `stale`: a newer incarnation holds the route. `unchanged`: the route is already as the command wants it. */
+/** `stale`: the stored route has a newer incarnation. `unchanged`: the route is already in the requested state. */
 export type RouteOutcome = 'applied' | 'unchanged' | 'stale'
 
-/** A page of one tenant's routes. */
+/** Requests one page of a tenant's routes. */
 export interface RouteQuery {
   tenant: TenantId
-  /** First key looked at, inclusive; null = the tenant's first. */
+  /** The first key to read (inclusive), or null to start at the tenant's first key. */
   from: Uint8Array | null
   limit: number
 }
 
 export interface RouteAnswer {
   routes: Route[]
-  /** Where to go on, maybe in the next range; null after the tenant's last key. */
+  /** The key to continue from, which may be in the next range. Null after the tenant's last key. */
   next: Uint8Array | null
 }
 
 export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuery, RouteAnswer, RouteChange>
 
-/** An answer stops after the route that takes it past this. */
+/** A response ends with the route that takes it past this size. */
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
- * The logic of `dist` in a range: a set of routes, each decided by its incarnation alone.
+ * The state machine of a `dist` range: a set of routes, in which the incarnation alone resolves conflicts.
  *
- * An add replaces the same or an older incarnation, a remove takes the same or an older one away and leaves nothing
- * behind. So every command may be applied twice, and commands of two owners in any order.
+ * An add replaces a route of the same or an older incarnation, and a remove deletes one without leaving a tombstone. So
+ * commands are idempotent, and the commands of two owners may be applied in any order.
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',
@@ -51,7 +51,7 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
   const writes: Write[] = []
   const responses: RouteOutcome[] = []
   const effects: RouteChange[] = []
-  // What this batch wrote so far: the reader does not see it yet. Null = removed.
+  // Writes of this batch so far, which the reader does not see yet. Null means deleted.
   const written = new Map<string, Uint8Array | null>()
   for (const command of commands) {
     const name = commands.length === 1 ? '' : Buffer.from(command.key).toString('latin1')

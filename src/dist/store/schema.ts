@@ -5,7 +5,7 @@ import type { GroupMember, Receiver, Route } from '../contract.ts'
 import { packOptions, unpackOptions } from '../subscription-options.ts'
 
 /**
- * How routes lie in the `dist` family. Text is UTF-8 and never holds U+0000, so that 0x00 ends a part:
+ * Key layout of the `dist` column family. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:
  *
  *     tenant 0x00 | filter 0x00 | 0x01 | node                               -> head
  *     tenant 0x00 | filter 0x00 | 0x02 | inbox                              -> head | options u32
@@ -16,7 +16,7 @@ import { packOptions, unpackOptions } from '../subscription-options.ts'
  *
  *     head = version u8 | incarnation f64 BE
  *
- * One tenant's routes are contiguous, those of one filter too; all of a route that is not in its key is in its value.
+ * The routes of one tenant are contiguous, and so are the routes of one filter.
  */
 const VALUE_VERSION = 1
 const HEAD_BYTES = 9
@@ -30,15 +30,15 @@ const MEMBER_NODE = 1
 const MEMBER_INBOX = 2
 
 export const FIRST_KEY = new Uint8Array(0)
-/** After all keys: they begin with UTF-8. */
+/** Sorts after every route key, because 0xff never occurs in UTF-8. */
 export const LAST_KEY = Uint8Array.of(0xff)
 
-/** The first key that a route of `tenant` may have. */
+/** Inclusive lower bound of the tenant's route keys. */
 export function tenantStart(tenant: TenantId): Uint8Array {
   return Buffer.from(`${tenant}\0`)
 }
 
-/** The key after the last one that a route of `tenant` may have. */
+/** Exclusive upper bound of the tenant's route keys. */
 export function tenantEnd(tenant: TenantId): Uint8Array {
   return Buffer.from(`${tenant}\x01`)
 }
@@ -63,12 +63,12 @@ export function routeValue(route: Route): Uint8Array {
   return value
 }
 
-/** The incarnation of a stored route, without reading the rest of it. */
+/** Reads only the incarnation of a stored route. */
 export function incarnationOf(value: Uint8Array): number {
   return asBuffer(value).readDoubleBE(1)
 }
 
-/** Reads a stored route; throws STORAGE_FAILED where the bytes are not one. */
+/** Decodes a stored route. Throws STORAGE_FAILED if the bytes are invalid. */
 export function readRoute(keyBytes: Uint8Array, valueBytes: Uint8Array): Route {
   const key = asBuffer(keyBytes)
   const value = asBuffer(valueBytes)
@@ -105,7 +105,7 @@ function memberKey(member: GroupMember): string {
   return member.kind === 'node' ? `\x01${member.node}` : `\x02${member.inbox}`
 }
 
-/** The four bytes after the head; null where there are none. */
+/** Returns the u32 that follows the head in the value, or null if this kind of receiver has none. */
 function detailOf(receiver: Receiver): number | null {
   if (receiver.kind === 'inbox') return packOptions(receiver.options)
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.count : null
@@ -142,10 +142,10 @@ function readMember(key: Buffer, at: number, value: Buffer, incarnation: number)
   throw damaged(`its group member has kind ${key[at]}`)
 }
 
-/** The offset of the 0x00 that ends a part which is not empty. */
+/** Returns the offset of the 0x00 that terminates a non-empty key part. */
 function readPart(key: Buffer, at: number): number {
   const end = key.indexOf(0, at)
-  if (end <= at) throw damaged('a part of its key does not end')
+  if (end <= at) throw damaged('a part of its key is empty or unterminated')
   return end
 }
 

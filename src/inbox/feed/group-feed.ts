@@ -12,10 +12,10 @@ import type { MemberGate } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedHost } from './scheduler.ts'
 
-/** Fewer acknowledgements wait for company, unless they are a good part of what the client takes. */
+/** Smaller batches of acknowledgements wait for the timer, unless they make up a large part of the client's credit. */
 const TRIM_MIN = 64
 
-/** QoS 0 messages that wait for the feed to open. */
+/** Maximum QoS 0 messages that wait for the feed to open. */
 const EARLY_MAX = 1_024
 /** Maximum wait of a QoS 0 message for an entry, which may have been reassigned to another member since the lookup. */
 const HOLD_MS_MAX = 2_000
@@ -24,30 +24,31 @@ export interface GroupMemberOptions {
   owner: Owner
   options: FeedOptions
   sink: FeedSink
-  /** Of the owner's connection. */
+  /** Shared by all group feeds of the owner's connection. */
   gate: MemberGate<GroupFeed>
 }
 
-/** A QoS 2 entry and the packet id that it is to have. */
+/** A QoS 2 entry and the packet id chosen for it. */
 interface Binding {
   entry: FeedEntry
   packetId: number
 }
 
 /**
- * Pushes a member's share of a shared group's queue. The coprocessor assigns entries under the member's credit, so all
- * that comes here may be pushed; a QoS 2 entry is bound to a packet id first, where the front end gives one.
+ * Pushes a member's share of a shared group's queue. The state machine assigns entries within the member's credit, so
+ * every entry that arrives here may be pushed. A QoS 2 entry is first bound to a packet id, if the MQTT layer supplies
+ * ids.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: Owner
   readonly key: Uint8Array
   readonly name: string
   remote = false
-  readonly #host: FeedHost
+  readonly #scheduler: FeedHost
   readonly #options: FeedOptions
   readonly #sink: FeedSink
-  readonly #gate: MemberGate<GroupFeed>
-  /** `silent`: others get its share until the client acknowledges something. */
+  readonly #barrier: MemberGate<GroupFeed>
+  /** `silent`: the client has stopped acknowledging, and other members get its share until it resumes. */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
   /** In delivery order. Only the part before the first unbound entry may be pushed. */
   #batch: FeedEntry[] = []
@@ -58,29 +59,41 @@ export class GroupFeed implements Feed, WatchingFeed {
   #takenUpTo = 0
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
-  /** Assigned before the answer to the opening: what is owed comes first. */
+  /**
+   * Entries assigned before the `member-open` response arrived. They wait, because earlier assignments must be pushed
+   * first.
+   */
   #early: FeedEntry[] = []
-  /** Entries that came and whose trim is not committed, with the packet ids that were taken for them; 0 = none. */
+  /** Maps each received entry whose trim is not committed yet to its packet id, or to 0 if it has none. */
   readonly #known = new Map<number, number>()
   /** Pushed and not acknowledged. */
   readonly #outstanding = new Set<number>()
   #acknowledged: number[] = []
-  /** The client has acknowledged something since {@link #watchClient}, which ends by `#unwatch`. */
-  #speaking = false
+  /**
+   * Whether the client has acknowledged anything since {@link #watchClient} started its timer. `#unwatch` cancels that
+   * timer.
+   */
+  #hasAcknowledged = false
   #unwatch: (() => void) | null = null
-  /** Its owner closed it: the group keeps nothing for it, and what the client has is completed [MQTT-3.10.4-3]. */
+  /**
+   * True once the owner has closed the feed. The group keeps nothing for it, but deliveries in flight are completed
+   * [MQTT-3.10.4-3].
+   */
   #left = false
-  /** Ids that may be committed or not: each is tried again before any later one, and given to no other entry. */
-  #doubtful: Binding[] = []
+  /**
+   * Bindings whose commit has an unknown outcome, and those behind them. They are retried in order, and their ids stay
+   * reserved.
+   */
+  #retrying: Binding[] = []
 
-  constructor(host: FeedHost, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
-    this.#host = host
+  constructor(scheduler: FeedHost, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
+    this.#scheduler = scheduler
     this.key = group.key
     this.name = group.name
     this.member = member.owner
     this.#options = member.options
     this.#sink = member.sink
-    this.#gate = member.gate
+    this.#barrier = member.gate
     this.#held = new HeldQos0(member.options.bytesMax)
   }
 
@@ -88,18 +101,18 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.member.connection
   }
 
-  /** True where a QoS 0 message may be given to the client: soon, at the latest. */
+  /** Whether the feed accepts a QoS 0 message, to deliver now or as soon as it is open. */
   get passes(): boolean {
     return this.#state === 'open' || (this.#state === 'opening' && this.#held.length < EARLY_MAX)
   }
 
-  /** Its member's name. */
+  /** The member's name. */
   get inbox(): string {
     return this.member.inbox
   }
 
   open(): void {
-    this.#host.listen(this)
+    this.#scheduler.listen(this)
   }
 
   whenOpen(done: () => void): void {
@@ -107,24 +120,27 @@ export class GroupFeed implements Feed, WatchingFeed {
     else done()
   }
 
-  /** Also where effects may have been missed: asks for what it is owed. */
+  /**
+   * Registers the member and fetches its assigned entries. Called at the start, and whenever updates may have been
+   * missed.
+   */
   heard(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
     const { incarnation, attachment = 0 } = this.member
     const command: Command = {
       ...{ type: 'member-open', ...this.#names(), incarnation, attachment },
-      ...{ node: this.#host.node, nodeIncarnation: this.#host.nodeIncarnation, credit: this.#options.credit },
+      ...{ node: this.#scheduler.node, nodeIncarnation: this.#scheduler.nodeIncarnation, credit: this.#options.credit },
     }
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => {
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#state === 'closed') return
-      if (error !== null) return this.#host.retry(this, () => this.heard(), error)
+      if (error !== null) return this.#scheduler.retry(this, () => this.heard(), error)
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // Other groups of the connection do not wait for it.
+        // End the feed, so that the connection's other group feeds stop waiting for it.
         this.#end()
-        if (!isTransientMember(this)) this.#host.refused(this, 'the session is not a member of the group')
+        if (!isTransientMember(this)) this.#scheduler.refused(this, 'the session is not a member of the group')
         this.#options.absent?.()
       }
     })
@@ -139,28 +155,28 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
   }
 
-  /** A QoS 0 message that is kept nowhere. It follows the entry `after`. */
+  /** Delivers a QoS 0 message that is not stored, once the entry `after` has been pushed. */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     this.#held.add(this.#adapt(passingEntry(message, target)), after)
     this.#release(this.#takenUpTo)
-    this.#host.wake(this)
+    this.#scheduler.wake(this)
   }
 
   acknowledge(sequence: number): void {
     if (!this.#outstanding.delete(sequence)) return
-    this.#speaks()
+    this.#noteActivity()
     if (this.#state === 'closed') this.#free(sequence)
     else this.#noteDone(sequence)
   }
 
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     if (this.#left) return done(null)
-    this.#speaks()
+    this.#noteActivity()
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: true } as const
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => {
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#left) return done(null)
       if (error !== null && this.#state !== 'closed') {
-        return this.#host.retry(this, () => this.received(sequence, packetId, done), error)
+        return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
       // The queue has removed a transient member together with its entries, so no marker is needed.
       if (error === null && isTransientMember(this)) return done(null)
@@ -184,7 +200,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#end()
     this.#left = true
     if (this.#acknowledged.length > 0) this.#trim()
-    this.#host.givingUp(1)
+    this.#scheduler.givingUp(1)
     this.#leave()
   }
 
@@ -193,17 +209,21 @@ export class GroupFeed implements Feed, WatchingFeed {
     for (const { qos, dup, sequence } of this.#batch) {
       if (qos !== 2 || dup) continue
       const command = { type: 'member-bind', ...this.#names(), sequence, packetId: 0, released: false } as const
-      this.#host.ranges.mutateWith(this.key, command, () => {})
+      this.#scheduler.ranges.mutateWith(this.key, command, () => {})
     }
   }
 
-  /** Tried until it is said, or the connection is a member anew: what the group gives one that is not there waits for it. */
+  /**
+   * Marks the member as offline. Retries until that is committed or the connection opens a new feed, because entries
+   * assigned to a closed feed would never be delivered.
+   */
   #leave(): void {
-    this.#host.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
+    this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
       if (hasEnded(response)) this.#options.absent?.()
-      if (error === null || (error instanceof BrokerError && error.code === 'CLOSED')) return this.#host.givingUp(-1)
-      const again = () => (this.#host.isMember(this) ? this.#host.givingUp(-1) : this.#leave())
-      this.#host.retry(this, again, error)
+      if (error === null || (error instanceof BrokerError && error.code === 'CLOSED'))
+        return this.#scheduler.givingUp(-1)
+      const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.givingUp(-1) : this.#leave())
+      this.#scheduler.retry(this, again, error)
     })
   }
 
@@ -222,28 +242,32 @@ export class GroupFeed implements Feed, WatchingFeed {
   #opened(owed: readonly FeedEntry[]): void {
     this.#state = 'open'
     for (const entry of owed) if (entry.packetId > 0 && !this.#known.has(entry.sequence)) this.#push(entry)
-    // Ids that are owed are known to the front end before any is taken.
+    // Push the entries that already have packet ids first, so that the MQTT layer reserves them before it allocates new
+    // ones.
     this.run()
-    this.#gate.opened(this)
+    this.#barrier.opened(this)
     for (const entry of owed) this.assigned(entry)
     for (const entry of this.#early) this.assigned(entry)
     this.#early = []
     this.#release(this.#takenUpTo)
     this.run()
     this.#notifyOpen()
-    if (this.#acknowledged.length > 0) this.#host.tickLater(this)
+    if (this.#acknowledged.length > 0) this.#scheduler.tickLater(this)
   }
 
-  /** A client that lives and does nothing would hold up its publishers for ever. */
+  /**
+   * Starts the silence timer. Without it, a connected client that never acknowledges would block its publishers
+   * indefinitely.
+   */
   #watchClient(): void {
     const { silenceMs = 0 } = this.#options
     if (silenceMs === 0 || this.#unwatch !== null) return
-    this.#speaking = false
-    this.#unwatch = this.#host.after(silenceMs, () => {
+    this.#hasAcknowledged = false
+    this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // What is not sent yet, or acknowledged and not committed, has to settle first.
-      if (this.#speaking || this.#known.size > this.#outstanding.size) this.#watchClient()
+      // Keep waiting while any entry is unsent, or acknowledged but not yet trimmed.
+      if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
   }
@@ -251,20 +275,23 @@ export class GroupFeed implements Feed, WatchingFeed {
   #fallSilent(): void {
     this.run()
     this.#state = 'silent'
-    this.#host.silent(this, this.#outstanding.size)
-    this.#giveUp()
+    this.#scheduler.silent(this, this.#outstanding.size)
+    this.#releaseShare()
   }
 
-  #giveUp(): void {
+  #releaseShare(): void {
     if (this.#state !== 'silent') return
-    this.#host.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error) => {
-      if (error !== null && this.#state === 'silent') this.#host.retry(this, () => this.#giveUp(), error)
+    this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error) => {
+      if (error !== null && this.#state === 'silent') this.#scheduler.retry(this, () => this.#releaseShare(), error)
     })
   }
 
-  /** It takes part again. What others got meanwhile, and it has too, it is not sent again. */
-  #speaks(): void {
-    this.#speaking = true
+  /**
+   * Records an acknowledgement, and rejoins the group if the member was silent. Entries that it already has are not
+   * sent again.
+   */
+  #noteActivity(): void {
+    this.#hasAcknowledged = true
     if (this.#state !== 'silent') return
     this.#state = 'opening'
     this.heard()
@@ -279,18 +306,18 @@ export class GroupFeed implements Feed, WatchingFeed {
     return options === undefined ? entry : forMember(entry, { options })
   }
 
-  /** Moves the QoS 0 messages that may follow that entry into the batch. */
+  /** Moves the held QoS 0 messages that may follow the entry `takenUpTo` into the batch. */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
     const before = this.#held.length
     this.#held.release(takenUpTo, this.#batch)
     if (this.#held.length < before) {
-      this.#host.wake(this)
+      this.#scheduler.wake(this)
       this.#cancelHold?.()
       this.#cancelHold = null
     }
     if (this.#held.length === 0) return
-    this.#cancelHold ??= this.#host.after(HOLD_MS_MAX, () => {
+    this.#cancelHold ??= this.#scheduler.after(HOLD_MS_MAX, () => {
       this.#cancelHold = null
       this.#release(Number.POSITIVE_INFINITY)
     })
@@ -301,21 +328,25 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#release(entry.sequence - 1)
     this.#takenUpTo = Math.max(this.#takenUpTo, entry.sequence)
     this.#known.set(entry.sequence, 0)
-    if (message !== null && message.expirySeconds >= 0 && remainingExpirySeconds(message, this.#host.nowMs()) === 0) {
-      this.#host.expired(this.member, 1)
+    if (
+      message !== null &&
+      message.expirySeconds >= 0 &&
+      remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
+    ) {
+      this.#scheduler.expired(this.member, 1)
       this.#noteDone(entry.sequence)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
       this.#unbound.add(entry)
       this.#batch.push(entry)
-      this.#gate.whenOpen(() => this.#bind(entry, packetIds))
+      this.#barrier.whenOpen(() => this.#bind(entry, packetIds))
     } else this.#push(entry)
   }
 
   #bind(entry: FeedEntry, packetIds: NonNullable<FeedOptions['packetIds']>): void {
     if (this.#state !== 'open') return
     const binding = { entry, packetId: packetIds.take() }
-    if (this.#doubtful.length > 0) this.#doubtful.push(binding)
+    if (this.#retrying.length > 0) this.#retrying.push(binding)
     else this.#commit(binding)
   }
 
@@ -324,64 +355,67 @@ export class GroupFeed implements Feed, WatchingFeed {
     const { entry, packetId } = binding
     const { sequence } = entry
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => {
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // Whoever opens the feed next is owed the entry with its id.
+      // If the feed has closed, the next feed of this member receives the entry together with its packet id.
       if (this.#state !== 'open') return
-      if (error !== null) return this.#doubt(binding, error)
+      if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {
         entry.packetId = packetId
         this.#push(entry)
       } else if (this.#unbound.delete(entry)) {
         this.#batch.splice(this.#batch.indexOf(entry), 1)
-        this.#host.wake(this)
+        this.#scheduler.wake(this)
       }
-      if (this.#doubtful[0] !== binding) return
-      this.#doubtful.shift()
+      if (this.#retrying[0] !== binding) return
+      this.#retrying.shift()
       this.#commitNext()
     })
   }
 
-  #doubt(binding: Binding, error: Error): void {
-    if (this.#doubtful[0] !== binding) this.#doubtful.push(binding)
-    if (this.#doubtful[0] === binding) this.#host.retry(this, () => this.#commitNext(), error)
+  #retryBinding(binding: Binding, error: Error): void {
+    if (this.#retrying[0] !== binding) this.#retrying.push(binding)
+    if (this.#retrying[0] === binding) this.#scheduler.retry(this, () => this.#commitNext(), error)
   }
 
-  /** One after the other, so that none overtakes. */
+  /** Commits the queued bindings one at a time, to keep their order. */
   #commitNext(): void {
-    const [next] = this.#doubtful
+    const [next] = this.#retrying
     if (next !== undefined) this.#commit(next)
   }
 
   #push(entry: FeedEntry): void {
     this.#known.set(entry.sequence, entry.packetId)
     if (!this.#unbound.delete(entry)) this.#batch.push(entry)
-    this.#host.wake(this)
+    this.#scheduler.wake(this)
     if (entry.qos === 0) return this.#noteDone(entry.sequence)
     this.#outstanding.add(entry.sequence)
     this.#watchClient()
   }
 
-  /** Credit comes back with the trim, so it leaves early where there is little: of the client's, or of the group's queue. */
+  /**
+   * Queues an entry for the next trim. Credit returns only with the trim, so it is sent early when the client or the
+   * queue runs low.
+   */
   #noteDone(sequence: number): void {
     this.#acknowledged.push(sequence)
     const { length } = this.#acknowledged
     const isHalf = length >= TRIM_MIN && length >= this.#outstanding.size
     if (this.#state === 'open' && (isHalf || length >= this.#options.credit / 4)) this.#trim()
-    else this.#host.tickLater(this)
+    else this.#scheduler.tickLater(this)
   }
 
   #trim(): void {
     const sequences = this.#acknowledged
     this.#acknowledged = []
     const command = { type: 'member-trim', ...this.#names(), sequences } as const
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(sequences, error, response))
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(sequences, error, response))
   }
 
   #trimmed(sequences: readonly number[], error: Error | null, response: Response | null): void {
     if (error !== null && this.#state !== 'closed') {
       for (const sequence of sequences) this.#acknowledged.push(sequence)
-      this.#host.tickLater(this)
+      this.#scheduler.tickLater(this)
       return
     }
     if (response !== 'conflict' || isTransientMember(this)) for (const sequence of sequences) this.#free(sequence)
@@ -398,14 +432,14 @@ export class GroupFeed implements Feed, WatchingFeed {
   #end(): void {
     this.#state = 'closed'
     this.#batch = []
-    this.#doubtful = []
-    if (this.#held.length > 0) this.#host.undelivered(parseStart(this.key), this.#held.length)
+    this.#retrying = []
+    if (this.#held.length > 0) this.#scheduler.undelivered(parseStart(this.key), this.#held.length)
     this.#held.release(Number.POSITIVE_INFINITY, [])
     this.#cancelHold?.()
     this.#notifyOpen()
     this.#unwatch?.()
-    this.#gate.remove(this)
-    this.#host.closed(this)
+    this.#barrier.remove(this)
+    this.#scheduler.closed(this)
   }
 }
 

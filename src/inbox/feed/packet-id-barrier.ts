@@ -5,8 +5,8 @@ interface MemberFeed {
 }
 
 /**
- * The groups' feeds of one connection: a packet id is taken only when every one of them has said which ids its member
- * is owed, so that none is given out that another group still uses.
+ * Delays packet id allocation for a connection's group feeds until all of them are open. Each feed may resume
+ * deliveries whose ids were allocated earlier, and those ids must not be reused.
  */
 export class MemberGate<Feed extends MemberFeed> {
   readonly owner: Owner
@@ -27,7 +27,7 @@ export class MemberGate<Feed extends MemberFeed> {
     this.#opening.add(feed)
   }
 
-  /** What it is owed was pushed. */
+  /** Marks a feed as open, after it has pushed its resumed deliveries. */
   opened(feed: Feed): void {
     this.#opening.delete(feed)
     this.#run()
@@ -38,7 +38,7 @@ export class MemberGate<Feed extends MemberFeed> {
     this.opened(feed)
   }
 
-  /** Runs `work` when all feeds are open; in the order of the calls. */
+  /** Runs `work` once all feeds are open. Callbacks run in the order of the calls. */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)
     this.#run()

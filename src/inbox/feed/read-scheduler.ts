@@ -1,20 +1,26 @@
 import type { Clock } from '../../base/clock.ts'
 import { ByTenant } from '../../base/fair-queue.ts'
 
-/** Entries that are asked for in one round: a few milliseconds of reading and sending. */
+/** Entries requested per round, which take a few milliseconds to read and send. */
 const ROUND_ENTRIES = 128
-/** A read costs as much as so many entries, whatever it brings. */
+/** The fixed cost of a read, expressed in entries. */
 const READ_ENTRIES = 4
-/** Longest wait for the answers of a round: their range may be far away, or without a leader. */
+/** Maximum wait for the responses of a round, because a range may be remote or have no leader. */
 const ROUND_MS = 4
-/** Entries that one node may owe: where its disk is slow, further reads wait here, and not beyond their deadline there. */
-const OWED_ENTRIES = 2_048
+/**
+ * Maximum entries requested from one node at a time. If its disk is slow, further reads wait here instead of timing out
+ * there.
+ */
+const OUTSTANDING_ENTRIES_MAX = 2_048
 
 export interface PageRead {
   readonly tenant: string
-  /** The node that is thought to answer. */
+  /** The node that is expected to serve the read. */
   readonly source: string
-  /** Asks the range, and calls `done` later, with any answer. Returns how many entries it asked for; 0 = it has not asked. */
+  /**
+   * Starts the read and calls `done` later, whatever the outcome. Returns the number of entries requested, or 0 if no
+   * read was started.
+   */
   begin(done: () => void): number
 }
 
@@ -24,14 +30,14 @@ interface Source {
 }
 
 /**
- * Reads of stored queues, a few at a time: source after source, and of each tenant after tenant.
+ * Throttles reads of stored queues, in round-robin order over nodes and, for each node, over tenants.
  *
- * After an outage thousands of sessions come back to their queues at once. With a page for each in every turn of the event loop, a
- * publisher waited a second for its acknowledgement, for as long as they were catching up (bench: `long`).
+ * After an outage, thousands of sessions read their queues at the same time. If each read a page in every event loop
+ * turn, publishers would wait a second for their acknowledgements until the sessions had caught up (bench: `long`).
  */
 export class PageRounds {
   readonly #clock: Pick<Clock, 'after'>
-  /** Those that owe entries or are waited for; the first one is next. */
+  /** Nodes with waiting or outstanding reads, in round-robin order. */
   readonly #sources = new Map<string, Source>()
   #round = { entries: 0, open: 0 }
   #stopTimer: (() => void) | null = null
@@ -40,7 +46,7 @@ export class PageRounds {
     this.#clock = clock
   }
 
-  /** It begins at once where the round has room. */
+  /** Queues a read. It starts immediately if the current round has capacity. */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
     if (source === undefined) this.#sources.set(read.source, (source = { waiting: new ByTenant(), owed: 0 }))
@@ -54,10 +60,10 @@ export class PageRounds {
   }
 
   #fill(): void {
-    // One that is set again comes again in this loop, behind the others.
+    // A node that is re-inserted moves to the end of the map, so this loop visits it again after the others.
     for (const [name, source] of this.#sources) {
       if (source.waiting.count + source.owed === 0) this.#sources.delete(name)
-      if (source.waiting.count === 0 || source.owed >= OWED_ENTRIES) continue
+      if (source.waiting.count === 0 || source.owed >= OUTSTANDING_ENTRIES_MAX) continue
       if (this.#round.entries >= ROUND_ENTRIES) {
         this.#stopTimer ??= this.#clock.after(ROUND_MS, () => this.#next())
         return

@@ -9,16 +9,16 @@ import type { FeedWatches, WatchingFeed } from './remote/watch-client.ts'
 
 export type InboxRanges = RangeClient<Command, Response, Query, Answer>
 
-/** Whoever puts something off. */
+/** A component that delays writes in order to batch them. */
 export interface Lazy {
-  /** Sends what was put off. */
+  /** Proposes the delayed writes. */
   tick(): void
 }
 
-/** What feeds have in common. */
+/** The part of a session feed or group feed that the scheduler drives. */
 export interface RunningFeed extends Lazy {
   readonly name: string
-  /** Pushes what may be pushed. */
+  /** Pushes the entries that are ready and within the client's credit. */
   run(): void
 }
 
@@ -30,31 +30,31 @@ export interface FeedHostOptions {
   /** Host id of this node. */
   node: string
   nodeIncarnation: () => number
-  /** Looked at before anything is pushed. */
+  /** Checked before any entry is pushed. */
   lease: LeaseWatch
-  /** Entries that expired before they were sent. */
+  /** Reports entries that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void
-  /** QoS 0 messages that a feed still held when it closed. */
+  /** Reports QoS 0 messages that a feed still held when it closed. */
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
-  /** Feeds that are not closed yet where their range is: so many more, or fewer. */
+  /** Adjusts the count of group feeds whose close is not committed yet. */
   givingUp: (count: number) => void
-  /** Whether that connection has a feed of the group. */
+  /** Whether the connection has an open feed for the group. */
   isMember: (group: string, connection: string) => boolean
-  /** Whether a replica here tells of that inbox. */
+  /** Whether a local replica contains the inbox. */
   covers: (key: Uint8Array) => boolean
-  /** Where feeds are told of that have no replica here; null: there are no other nodes. */
+  /** Supplies updates to feeds without a local replica. Null on a standalone node. */
   watches: FeedWatches | null
 }
 
-/** Milliseconds that acknowledgements wait for company. */
+/** Time in ms for which acknowledgements are collected into one trim. */
 const TRIM_MS = 100
-/** Milliseconds until what failed is tried again. */
+/** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
-/** Bytes that all feeds together keep of entries that have no credit yet. */
+/** Memory limit, shared by all feeds, for buffered entries that wait for credit. */
 const AHEAD_BYTES = 32 * 1024 * 1024
 
-/** Turns and timers for all feeds of the node: one of each, however many feeds there are. */
+/** Schedules all feeds of the node with one deferred callback and one timer, however many feeds there are. */
 export class FeedHost {
   readonly ranges: InboxRanges
   readonly pages: PageRounds
@@ -75,7 +75,7 @@ export class FeedHost {
     return this.#options.node
   }
 
-  /** Feeds that another node tells of. */
+  /** Number of feeds that get their updates from another node. */
   get watching(): number {
     return this.#options.watches?.count ?? 0
   }
@@ -88,7 +88,7 @@ export class FeedHost {
     return this.#options.clock.now()
   }
 
-  /** Lets the feed hear what is applied from now on: from a replica here, else from the node that leads. */
+  /** Subscribes the feed to updates, from a local replica if there is one and otherwise from the range leader. */
   listen(feed: WatchingFeed): void {
     const { watches, covers } = this.#options
     if (watches !== null && !covers(feed.key)) return watches.add(feed)
@@ -96,12 +96,12 @@ export class FeedHost {
     feed.heard()
   }
 
-  /** Entries up to this sequence may be pushed by the node that tells of the feed. */
+  /** Allows the remote leader to push the feed's entries up to this sequence. */
   allow(feed: WatchingFeed, upTo: number): void {
     this.#options.watches?.limit({ feed, upTo })
   }
 
-  /** Runs the feed at the end of the turn: once, however often it is woken. */
+  /** Runs the feed at the end of the event loop turn, once, however often it is woken. */
   wake(feed: RunningFeed): void {
     this.#woken.add(feed)
     if (this.#runScheduled) return
@@ -112,7 +112,7 @@ export class FeedHost {
     })
   }
 
-  /** Runs the feeds woken so far, now. */
+  /** Immediately runs the feeds that have been woken. */
   runWoken(): void {
     if (this.#woken.size === 0) return
     const { lease, clock } = this.#options
@@ -143,7 +143,7 @@ export class FeedHost {
   }
 
   retry(feed: RunningFeed, again: () => void, error: unknown): void {
-    this.#options.log.warn({ err: error, inbox: feed.name }, 'Could not reach a queue: it is tried again')
+    this.#options.log.warn({ err: error, inbox: feed.name }, 'Session queue is unavailable: retrying')
     this.#options.clock.after(RETRY_MS, again)
   }
 
@@ -152,12 +152,12 @@ export class FeedHost {
   }
 
   silent({ member, name }: RunningFeed & { member: InboxKey }, messages: number): void {
-    const text = 'A client of an ordered group acknowledges nothing: others get its share until it does'
+    const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
     this.#options.log.info({ tenant: member.tenant, inbox: member.inbox, group: name, messages }, text)
   }
 
   refused(feed: RunningFeed, reason: string): void {
-    this.#options.log.warn({ inbox: feed.name }, `Could not open a feed: ${reason}`)
+    this.#options.log.warn({ inbox: feed.name }, `Failed to open a session queue: ${reason}`)
   }
 
   reserve(bytes: number): boolean {

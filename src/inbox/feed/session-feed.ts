@@ -1,9 +1,9 @@
 /**
  * Pushes one session's queue to its owner.
  *
- * Hot path: an entry that was just applied on this node goes to the sink as the object that the coprocessor made,
- * without being read from storage; acknowledgements are numbers in an array until the next trim, which takes them all
- * (bench: `persistent`, online).
+ * Hot path: an entry that was just applied on this node goes to the sink as the object that the state machine created,
+ * without a storage read. Acknowledgements are collected as numbers in an array until the next trim (bench:
+ * `persistent`, online).
  */
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
@@ -19,12 +19,12 @@ import type { FeedHost } from './scheduler.ts'
 
 export type Grown = Extract<News, { type: 'grown' }>
 
-/** Entries of one read. */
+/** Limits of one read from the stored queue. */
 const PAGE_ENTRIES = 256
 const PAGE_BYTES = 1024 * 1024
-/** Entries that arrived while there was no credit, kept so that they need not be read. */
+/** Maximum entries that are buffered while the client has no credit, which saves reading them from storage. */
 const AHEAD_ENTRIES = 1_024
-/** Entries that another node may push beyond those that were sent. */
+/** How many entries a remote leader may push beyond those already sent to the client. */
 const PUSHED_ENTRIES = 512
 
 export class QueueFeed implements Feed, WatchingFeed {
@@ -33,26 +33,26 @@ export class QueueFeed implements Feed, WatchingFeed {
   readonly name: string
   readonly watchedAs = ''
   remote = false
-  readonly #host: FeedHost
+  readonly #scheduler: FeedHost
   readonly #options: FeedOptions
   readonly #sink: FeedSink
   #state: 'opening' | 'open' | 'closed' = 'opening'
   #lookahead = 1
   #queuesQos0 = false
-  /** The next sequence to be pushed, and the last one known to be there. */
+  /** The next sequence to push, and the highest sequence known to exist. */
   #next = 1
   #tail = 0
-  /** As committed: see `Tally`. */
+  /** The committed window: see `QueueState`. */
   #window = 0
-  /** How far ahead the window was opened last: little at first, since most sessions that come are sent little. */
+  /** The size of the last window extension. It starts small, because most new sessions receive few messages. */
   #width = 0
   #floor = 1
   #sentUpTo = 0
   readonly #ahead = new Fifo<Grown>()
   #reading = false
-  /** What was said last to who pushes from elsewhere. */
+  /** The push limit last sent to the remote leader. */
   #allowed = 0
-  /** Bytes of the entries pushed and not acknowledged, by sequence, rising. */
+  /** Size in bytes of each unacknowledged entry, in ascending order of sequence. */
   readonly #outstanding = new Map<number, number>()
   #outstandingBytes = 0
   #acknowledged: number[] = []
@@ -66,8 +66,8 @@ export class QueueFeed implements Feed, WatchingFeed {
   /** Null while no QoS 0 message waits for an entry. */
   #held: HeldQos0 | null = null
 
-  constructor(host: FeedHost, key: Uint8Array, name: string, owner: Owner, options: FeedOptions, sink: FeedSink) {
-    this.#host = host
+  constructor(scheduler: FeedHost, key: Uint8Array, name: string, owner: Owner, options: FeedOptions, sink: FeedSink) {
+    this.#scheduler = scheduler
     this.key = key
     this.name = name
     this.owner = owner
@@ -75,7 +75,7 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#sink = sink
   }
 
-  /** True where a QoS 0 message may pass what is stored: none of its kind waits before it. */
+  /** Whether a QoS 0 message may bypass the queue, which requires that no queued QoS 0 message could be overtaken. */
   get passes(): boolean {
     return this.#state !== 'closed' && (!this.#queuesQos0 || this.#next > this.#tail)
   }
@@ -84,26 +84,26 @@ export class QueueFeed implements Feed, WatchingFeed {
     return this.#state === 'open'
   }
 
-  /** Number of the trim with which all is trimmed that is acknowledged by now. */
+  /** The number of the trim that will cover all entries acknowledged so far. */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
   }
 
   open(): void {
-    this.#host.listen(this)
+    this.#scheduler.listen(this)
   }
 
   /**
-   * Also where effects may have been missed: asks what is there. `here`: of the replica that tells of them, which may not
-   * have come to the attach yet.
+   * Queries the queue state. Called at the start, and whenever updates may have been missed. With `here`, the query
+   * goes to the local replica, which may not have applied the attach yet.
    */
   heard(here = !this.remote): void {
     if (this.#state === 'closed') return
     this.#allowed = 0
     const { incarnation, connection } = this.owner
-    this.#host.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
+    this.#scheduler.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
       (answer) => (answer === 'conflict' && here ? this.heard(false) : this.#opened(answer)),
-      (error: unknown) => this.#host.retry(this, () => this.heard(), error),
+      (error: unknown) => this.#scheduler.retry(this, () => this.heard(), error),
     )
   }
 
@@ -113,20 +113,20 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#outstanding.delete(sequence)
     this.#outstandingBytes -= bytes
     this.#noteDone(sequence, bytes)
-    if (this.#state === 'open') this.#host.wake(this)
+    if (this.#state === 'open') this.#scheduler.wake(this)
   }
 
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     const { incarnation, connection } = this.owner
     const command = { type: 'received', key: this.key, incarnation, connection, sequence } as const
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => {
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response === 'conflict') {
         this.lost('taken-over')
         return done(conflict(this.owner))
       }
-      // The client said it once: without an answer it waits for ever.
+      // Retry: the client sends PUBREC only once, and would wait for PUBREL indefinitely.
       if (error !== null && this.#state !== 'closed') {
-        return this.#host.retry(this, () => this.received(sequence, packetId, done), error)
+        return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
       const bytes = error === null ? this.#outstanding.get(sequence) : undefined
       if (bytes !== undefined) {
@@ -140,7 +140,7 @@ export class QueueFeed implements Feed, WatchingFeed {
   close(): void {
     if (this.#state === 'closed') return
     this.#end()
-    // The trim under way, if there is one, is applied first: both go by the same key.
+    // A trim that is already in flight is applied first, because commands with one key stay in order.
     if (this.#acknowledged.length > 0) this.#sendTrim()
   }
 
@@ -150,30 +150,32 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#sink.lost(reason)
   }
 
-  /** An entry was applied here. */
+  /** Handles an entry that was appended to the queue. */
   grown(effect: Grown): void {
     const { sequence } = effect.entry
     if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
     this.#tail = sequence
-    // Where one finds no room it is read later, also from between others.
-    if (this.#ahead.length < AHEAD_ENTRIES && this.#host.reserve(effect.bytes)) this.#ahead.push(effect)
+    // An entry that does not fit in the buffer is read from storage later, even if the entries around it are buffered.
+    if (this.#ahead.length < AHEAD_ENTRIES && this.#scheduler.reserve(effect.bytes)) this.#ahead.push(effect)
   }
 
-  /** Entries up to here were applied elsewhere, and are not pushed. */
+  /** Handles a remote leader's report of entries up to `sequence` that it did not push. */
   tailIs(sequence: number, incarnation: number | undefined): void {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
-  /** A QoS 0 message that is kept nowhere. It follows the entry `after`, and every entry that this feed knows of. */
+  /**
+   * Delivers a QoS 0 message that is not stored. It follows the entry `after` and every entry that this feed knows of.
+   */
   pass(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     const entry = passingEntry(message, target)
     const last = Math.max(after, this.#tail)
     if (this.#state === 'open' && this.#held === null && last < this.#next) this.#batch.push(entry)
     else (this.#held ??= new HeldQos0(this.#options.bytesMax)).add(entry, last)
-    this.#host.wake(this)
+    this.#scheduler.wake(this)
   }
 
-  /** Pushes what may be pushed. Never from inside a call of the owner. */
+  /** Pushes the entries that are ready. Never called synchronously from a call by the owner. */
   run(): void {
     if (this.#state === 'opening') {
       // Only messages above the memory limit leave before the feed is open.
@@ -188,7 +190,7 @@ export class QueueFeed implements Feed, WatchingFeed {
     if (this.remote) this.#allow()
   }
 
-  /** The lazy part: every 100 ms where there is something. */
+  /** Sends or retries the pending trim. Called every 100 ms while there is one. */
   tick(): void {
     if (this.#trimFailed) {
       this.#trimFailed = false
@@ -196,17 +198,20 @@ export class QueueFeed implements Feed, WatchingFeed {
     } else if (this.#acknowledged.length > 0) this.#trimNow()
   }
 
-  /** What comes late may be of the session before this one, which had the same sequences. Older builds do not say. */
+  /**
+   * A late update may belong to the previous session, which used the same sequences. Earlier releases send no
+   * incarnation.
+   */
   #isOwn(incarnation: number | undefined): boolean {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
-  /** Of what another node pushes no more comes than is taken soon. */
+  /** Raises the remote leader's push limit, keeping it just ahead of what the client consumes. */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
     if (upTo - this.#allowed < PUSHED_ENTRIES / 2) return
     this.#allowed = upTo
-    this.#host.allow(this, upTo)
+    this.#scheduler.allow(this, upTo)
   }
 
   #opened(answer: Answer): void {
@@ -222,7 +227,8 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#width = answer.window - answer.head + 1
     this.#sentUpTo = answer.sentUpTo
     this.#queuesQos0 = answer.queueQos0
-    // A replica that was behind told of them as if they were new: what became of them since, only the queue knows.
+    // A lagging replica may have reported these entries as new. Read them again, since they may have been sent or
+    // acknowledged.
     this.#forget(answer.sentUpTo)
     this.#lookahead = lookaheadOf(answer.messagesMax, this.#options.credit)
     this.run()
@@ -237,15 +243,15 @@ export class QueueFeed implements Feed, WatchingFeed {
       const first = this.#ahead.peek()
       if (first === undefined || first.entry.sequence > this.#next) {
         this.#reading = true
-        const source = this.#host.ranges.leader(this.key)
-        this.#host.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
+        const source = this.#scheduler.ranges.leader(this.key)
+        this.#scheduler.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
         break
       }
       this.#ahead.shift()
-      this.#host.release(first.bytes)
+      this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Well ahead of need, so that pushing never waits for it.
+    // Extend the window well before it runs out, so that pushing never waits for a commit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -267,10 +273,11 @@ export class QueueFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Who had a standing one queued waits for it: the owner hears of it, and does not send it.
+    // A retained message queued by SUBSCRIBE is pushed even if it has expired. The owner is waiting for it, and drops
+    // it itself.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
-      this.#host.expired(this.owner, 1)
+      this.#scheduler.expired(this.owner, 1)
       return this.#noteDone(sequence, bytes)
     }
     this.#batch.push(entry)
@@ -280,13 +287,13 @@ export class QueueFeed implements Feed, WatchingFeed {
   }
 
   #isExpired(message: Message): boolean {
-    return remainingExpirySeconds(message, this.#host.nowMs()) === 0
+    return remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
   }
 
   #noteDone(sequence: number, bytes: number): void {
     this.#acknowledged.push(sequence)
     this.#acknowledgedBytes += bytes
-    this.#host.tickLater(this)
+    this.#scheduler.tickLater(this)
   }
 
   #deliver(): void {
@@ -296,7 +303,7 @@ export class QueueFeed implements Feed, WatchingFeed {
     this.#sink.entries(batch)
   }
 
-  /** By the credit that there is when its turn has come. */
+  /** Reads the next page, sized by the credit available when the read scheduler starts it. */
   #read(done: () => void): number {
     if (this.#state !== 'open') return 0
     const first = this.#ahead.peek()
@@ -311,14 +318,14 @@ export class QueueFeed implements Feed, WatchingFeed {
       limit: Math.min(PAGE_ENTRIES, credit - this.#outstanding.size),
       bytesMax: Math.min(PAGE_BYTES, bytesMax - this.#outstandingBytes),
     } as const
-    this.#host.ranges
+    this.#scheduler.ranges
       .query(this.key, query)
       .finally(done)
       .then(
         (answer) => this.#gotPage(answer),
         (error: unknown) => {
           this.#reading = false
-          this.#host.retry(this, () => this.run(), error)
+          this.#scheduler.retry(this, () => this.run(), error)
         },
       )
     return Math.min(query.limit, query.to - query.from + 1)
@@ -347,7 +354,8 @@ export class QueueFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // At the end one may be under way: should it come to nothing, what it takes is still in the queue.
+    // On close, another trim may still be in flight. If that one fails, its entries stay in the queue, so the floor
+    // must not pass them.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',
@@ -368,14 +376,14 @@ export class QueueFeed implements Feed, WatchingFeed {
 
   #submit(command: TrimCommand): void {
     this.#trim = command
-    this.#host.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(command, error, response))
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(command, error, response))
   }
 
   #trimmed(command: TrimCommand, error: Error | null, response: Response | null): void {
     if (this.#trim !== command) return
     if (error !== null && this.#state !== 'closed') {
       this.#trimFailed = true
-      return this.#host.tickLater(this)
+      return this.#scheduler.tickLater(this)
     }
     this.#trim = null
     this.trimmed = command.number
@@ -387,30 +395,32 @@ export class QueueFeed implements Feed, WatchingFeed {
       this.#window = command.window
       this.#floor = command.floor
     }
-    if (this.#acknowledged.length > 0) this.#host.tickLater(this)
+    if (this.#acknowledged.length > 0) this.#scheduler.tickLater(this)
     this.run()
   }
 
   #end(): void {
     this.#state = 'closed'
     this.#batch = []
-    if (this.#held !== null) this.#host.undelivered(this.owner, this.#held.length)
+    if (this.#held !== null) this.#scheduler.undelivered(this.owner, this.#held.length)
     this.#held = null
     this.#forget(Number.POSITIVE_INFINITY)
-    this.#host.closed(this)
+    this.#scheduler.closed(this)
   }
 
-  /** Entries up to here may be gone, or others by now: those kept in memory are read again where they are needed. */
+  /**
+   * Discards the buffered entries up to `upTo`, which may have been dropped or changed. They are read again if needed.
+   */
   #forget(upTo: number): void {
     for (let first = this.#ahead.peek(); first !== undefined && first.entry.sequence <= upTo; ) {
-      this.#host.release(first.bytes)
+      this.#scheduler.release(first.bytes)
       this.#ahead.shift()
       first = this.#ahead.peek()
     }
   }
 }
 
-/** Sequences as pairs of first and last. Sorts `sequences`. */
+/** Sorts `sequences` in place and returns its runs as flat pairs of first and last. */
 export function toRanges(sequences: number[]): number[] {
   const ranges: number[] = []
   let sorted = true

@@ -5,42 +5,42 @@ import { nameOf } from '../store/schema.ts'
 
 /** A connection of this node that owns a session. */
 export interface OwnerHere {
-  /** Of its session. */
+  /** The session's key prefix. */
   key: Uint8Array
-  /** Of the node, by which it attached. */
+  /** The node's incarnation at the time of the attach. */
   nodeIncarnation: number
-  /** The node may not act on the session any more. */
+  /** Called when the node has lost its right to the session. */
   lost: () => void
   /** Stops or resumes all reads and writes of the connection. */
   suspend: (isSuspended: boolean) => void
   isSuspended: boolean
 }
 
-interface OwedDetach {
+interface PendingDetach {
   command: DetachCommand
   nodeIncarnation: number
 }
 
-/** Detaches sent at a time. */
-const OWED_SLICE = 256
+/** Maximum pending detaches that are proposed at a time. */
+const DETACHES_MAX = 256
 
 /**
- * The connections of this node that own sessions, and sessions that it has given up without being able to say so: this is
- * done as soon as it can, unless the node is fenced first.
+ * Tracks this node's connections that own sessions, and the detaches that could not be committed yet. Those are retried
+ * until they succeed or the node is fenced.
  */
 export class Owners {
   readonly #here = new Map<string, OwnerHere>()
-  /** By session name, oldest first. */
-  readonly #owed = new Map<string, OwedDetach[]>()
+  /** Pending detaches by session name, oldest first. */
+  readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
-  /** Sessions that are attached or given up just now: whose they are is not known before that is answered. */
+  /** Number of attaches and detaches in flight. The ownership of their sessions is unknown until they complete. */
   changing = 0
 
   add(connection: string, owner: OwnerHere): void {
     this.#here.set(connection, owner)
   }
 
-  /** The connection is gone. */
+  /** Removes a connection that has ended, and returns its record. */
   remove(connection: string): OwnerHere | null {
     const owner = this.#here.get(connection) ?? null
     this.#here.delete(connection)
@@ -48,20 +48,20 @@ export class Owners {
   }
 
   get owed(): number {
-    return this.#owed.size
+    return this.#pendingDetaches.size
   }
 
-  /** No range holds a session for this node. */
+  /** True if no range can have a session attached to this node. */
   get none(): boolean {
-    return this.#here.size + this.#owed.size + this.changing === 0
+    return this.#here.size + this.#pendingDetaches.size + this.changing === 0
   }
 
   owe(command: DetachCommand, nodeIncarnation: number): void {
     const name = nameOf(command.key)
-    this.#owed.set(name, [...(this.#owed.get(name) ?? []), { command, nodeIncarnation }])
+    this.#pendingDetaches.set(name, [...(this.#pendingDetaches.get(name) ?? []), { command, nodeIncarnation }])
   }
 
-  /** Suspends the connections of these sessions, and resumes the others. */
+  /** Suspends the connections whose session keys match, and resumes the others. */
   suspendWhere(isSuspended: (key: Uint8Array) => boolean): void {
     for (const owner of this.#here.values()) {
       if (owner.isSuspended === isSuspended(owner.key)) continue
@@ -70,18 +70,21 @@ export class Owners {
     }
   }
 
-  /** Closes those whose session the node may not act on. Returns how many. */
+  /** Closes the connections that match the predicate, and returns their count. */
   closeWhere(mayNot: (owner: OwnerHere) => boolean): number {
     const gone = [...this.#here.values()].filter(mayNot)
     for (const owner of gone) owner.lost()
     return gone.length
   }
 
-  /** Says what is owed; what earlier incarnations owe, their fence does. */
+  /**
+   * Proposes the pending detaches. Those of earlier incarnations are dropped, because their fence detaches the
+   * sessions.
+   */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
-    for (const name of this.#owed.keys()) {
-      if (this.#sending >= OWED_SLICE) return
+    for (const name of this.#pendingDetaches.keys()) {
+      if (this.#sending >= DETACHES_MAX) return
       this.settleSession(name, ranges, nodeIncarnation)
     }
   }
@@ -91,7 +94,7 @@ export class Owners {
    * connection as if it were still open, and publish a will that the client has withdrawn.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
-    for (const owed of this.#owed.get(name) ?? []) {
+    for (const owed of this.#pendingDetaches.get(name) ?? []) {
       if (owed.nodeIncarnation < nodeIncarnation) {
         this.#forget(name, owed)
         continue
@@ -105,9 +108,9 @@ export class Owners {
     }
   }
 
-  #forget(name: string, owed: OwedDetach): void {
-    const rest = this.#owed.get(name)?.filter((each) => each !== owed) ?? []
-    if (rest.length === 0) this.#owed.delete(name)
-    else this.#owed.set(name, rest)
+  #forget(name: string, owed: PendingDetach): void {
+    const rest = this.#pendingDetaches.get(name)?.filter((each) => each !== owed) ?? []
+    if (rest.length === 0) this.#pendingDetaches.delete(name)
+    else this.#pendingDetaches.set(name, rest)
   }
 }

@@ -1,14 +1,14 @@
 import type { MatchMessage } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
-/** What node leases need of the cluster; without it this node is the only one there ever was. */
+/** The cluster services that node leases depend on. A standalone node does not need them. */
 export interface LeasePorts {
-  /** All ranges of `inbox`, as far as is known here; may have several versions of one. */
+  /** Returns all `inbox` ranges known to this node, possibly with several versions of the same range. */
   landscape(): readonly RangeDescriptor[]
   send(store: string, range: string, message: MatchMessage): void
-  /** From now on what others say comes to `receiver`. */
+  /** Registers the receiver of lease messages from other nodes. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
-  /** Nobody else has ever been in this node's cluster: nobody holds it for gone. */
+  /** True if the cluster has never had another node, so that nothing can fence this one. */
   lonely(): boolean
   /** Whether the feature gate `fast-takeover` is open. */
   fastTakeover(): boolean
@@ -16,14 +16,17 @@ export interface LeasePorts {
   refusesConnections(node: string): Promise<boolean>
 }
 
-/** Incarnations of this node: each is higher than all before it, whatever the clock does, also over restarts. */
+/**
+ * Generates this node's incarnations. Each is higher than all earlier ones, across restarts and regardless of the
+ * clock.
+ */
 export interface Incarnations {
   next(): number
 }
 
-/** What a connection looks at before it acts on what has come: see {@link look}. */
+/** The lease state that a connection checks before it processes input: see {@link look}. */
 export interface LeaseWatch {
-  /** On the monotonic clock: {@link look} is called before anything is done from then on. Infinity: not now. */
+  /** Monotonic time from which {@link look} must be called before any work. Infinity if no check is due. */
   untilMs: number
   /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */
   look(nowMs: number): void

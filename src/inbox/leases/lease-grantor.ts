@@ -12,35 +12,35 @@ export interface RangeLeadersOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
-  /** Takes routes of gone nodes back: see `WillPublisher`. */
+  /** Removes the routes of a fenced node: see `WillPublisher`. */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /** See `LeasePorts`. */
   fastTakeover: () => boolean
 }
 
-interface Led {
+interface Leadership {
   readonly term: number
   readonly machine: NodeLeader
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  /** Fences under way. */
+  /** Fence commands in flight. */
   readonly proposed: Set<string>
-  /** Of the first range: the routes of which nodes are to be taken back, up to which incarnation. */
+  /** First range only: the nodes whose routes must be removed, and up to which incarnation. */
   readonly owed: Map<string, { incarnation: number; underWay: boolean; againMs: number }>
 }
 
 interface Replica {
   readonly watched: WatchedReplica
-  led: Led | null
+  led: Leadership | null
 }
 
-/** Where this loop stood still for so long, asks may lie unread. */
-const STILL_MS = 2_000
-const AGAIN_MS = 1_000
+/** After an event loop stall of this length, lease requests may be waiting unread, so the fencing timers restart. */
+const STALL_MS = 2_000
+const RETRY_MS = 1_000
 const FIRST_KEY = new Uint8Array(0)
 
-/** Gives out the node leases of the ranges of `inbox` that this store leads, and fences nodes that are gone. */
+/** Grants node leases for the `inbox` ranges that this node leads, and fences nodes whose leases have expired. */
 export class RangeLeaders {
   fences = 0
   /** Sessions detached by fences. */
@@ -48,22 +48,22 @@ export class RangeLeaders {
   readonly #options: RangeLeadersOptions
   readonly #replicas = new Map<string, Replica>()
   #ranges: InboxRanges | null = null
-  #lookedMs: number
-  #lookPlanned = false
+  #polledMs: number
+  #pollScheduled = false
 
   constructor(options: RangeLeadersOptions) {
     this.#options = options
-    this.#lookedMs = options.clock.monotonic()
+    this.#polledMs = options.clock.monotonic()
   }
 
-  /** For the store that serves the ranges. */
+  /** The hook through which the store reports its `inbox` replicas. */
   readonly watch: WatchReplicas = (watched) => {
     const replica: Replica = { watched, led: null }
     this.#replicas.set(watched.id, replica)
     return {
-      ledBy: () => this.#lookSoon(),
-      split: () => this.#lookSoon(),
-      merged: () => this.#lookSoon(),
+      ledBy: () => this.#pollSoon(),
+      split: () => this.#pollSoon(),
+      merged: () => this.#pollSoon(),
       applied: () => {},
       closed: () => {
         if (this.#replicas.get(watched.id) === replica) this.#replicas.delete(watched.id)
@@ -71,36 +71,36 @@ export class RangeLeaders {
     }
   }
 
-  /** Called after each look that something had happened before. */
+  /** Called after a poll that a change in leadership, boundaries or node records triggered. */
   onChange: () => void = () => {}
 
   start(ranges: InboxRanges): void {
     this.#ranges = ranges
-    this.#lookSoon()
+    this.#pollSoon()
   }
 
   stop(): void {
     this.#ranges = null
   }
 
-  /** The ranges that are here. */
+  /** Returns the descriptors of the local replicas. */
   landscape(): RangeDescriptor[] {
     return [...this.#replicas.values()].map(({ watched }) => watched.range.latest)
   }
 
-  /** What time brings, and what groups have told. */
+  /** Processes leadership changes and expired leases. Called periodically and after each change. */
   look(): void {
     const nowMs = this.#options.clock.monotonic()
-    const stood = nowMs - this.#lookedMs > STILL_MS
-    this.#lookedMs = nowMs
-    if (stood) this.doubt()
+    const hasStalled = nowMs - this.#polledMs > STALL_MS
+    this.#polledMs = nowMs
+    if (hasStalled) this.doubt()
     for (const replica of this.#replicas.values()) {
-      this.#lookAt(replica, nowMs)
+      this.#syncReplica(replica, nowMs)
       if (replica.led?.ready) this.#act(replica, replica.led, nowMs)
     }
   }
 
-  /** The clock may have stood still, or what others have said may lie unread. */
+  /** Restarts the fencing timers after a stall or a suspend, during which lease requests may have gone unread. */
   doubt(): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { led } of this.#replicas.values()) {
@@ -109,23 +109,23 @@ export class RangeLeaders {
     }
   }
 
-  /** A node asks for a lease. Nobody answers where this store does not lead. */
+  /** Handles a node's lease request. There is no response if this node does not lead the range. */
   ask(range: string, ask: Ask, reply: (answer: Answer) => void): void {
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     const { clock } = this.#options
-    const askedMs = clock.monotonic()
-    this.#lookAt(replica, askedMs)
+    const requestedMs = clock.monotonic()
+    this.#syncReplica(replica, requestedMs)
     const { led } = replica
     if (led === null) return
-    led.takeovers.requested(ask.holder, askedMs)
+    led.takeovers.requested(ask.holder, requestedMs)
     replica.watched.confirm((leads) => {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
-      this.#lookAt(replica, nowMs)
-      // What it has is about to be another range's.
+      this.#syncReplica(replica, nowMs)
+      // Grant nothing if leadership has changed, or if the range is about to be merged into another.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
-      led.machine.confirmed(askedMs)
+      led.machine.confirmed(requestedMs)
       reply(led.machine.ask(ask, nowMs))
     })
   }
@@ -136,37 +136,37 @@ export class RangeLeaders {
     this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
-  /** An entry was applied that changed what a range knows of a node. */
+  /** Handles an applied change to a range's record of a node. */
   applied(range: string, effect: NodeEffect): void {
     const led = this.#replicas.get(range)?.led
     if (!led?.ready) return
     const { node, present, fenced, owesRoutes, isFence, sessions } = effect
     if (fenced > 0) led.machine.fenced(node, fenced)
     if (present > 0) led.machine.attached(node, present)
-    if (owesRoutes) this.#owe(led, node, fenced)
+    if (owesRoutes) this.#scheduleRouteRemoval(led, node, fenced)
     else led.owed.delete(node)
     this.sessions += sessions
     if (!isFence) return
     this.fences++
     const fields = { host: node, incarnation: fenced, range }
-    const what = `Run ${fenced} of node ${node} is held for gone in range "${range}": what it had then is given up`
+    const what = 'Node fenced after a restart or an expired lease: detaching its sessions'
     this.#options.log.warn(fields, what)
-    this.#lookSoon()
+    this.#pollSoon()
   }
 
-  #lookSoon(): void {
-    if (this.#lookPlanned) return
-    this.#lookPlanned = true
+  #pollSoon(): void {
+    if (this.#pollScheduled) return
+    this.#pollScheduled = true
     this.#options.defer(() => {
-      this.#lookPlanned = false
+      this.#pollScheduled = false
       if (this.#ranges === null) return
       this.look()
       this.onChange()
     })
   }
 
-  /** Follows what the group has told. */
-  #lookAt(replica: Replica, nowMs: number): void {
+  /** Updates the lease state of one replica after a change in its leadership or boundaries. */
+  #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
     if (!group.leads || range.halted !== null) {
       replica.led = null
@@ -191,7 +191,7 @@ export class RangeLeaders {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // Of the leases of a range that came in, this leader knows nothing.
+      // After a merge, this leader does not know which leases the other range had granted.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -199,10 +199,10 @@ export class RangeLeaders {
     led.takeovers.restart(nowMs)
     led.ready = true
     led.version = version
-    for (const { node, record } of nodes) if (record.owesRoutes) this.#owe(led, node, record.fenced)
+    for (const { node, record } of nodes) if (record.owesRoutes) this.#scheduleRouteRemoval(led, node, record.fenced)
   }
 
-  #act({ watched }: Replica, led: Led, nowMs: number): void {
+  #act({ watched }: Replica, led: Leadership, nowMs: number): void {
     watched.group.keepAwake(led.machine.held(nowMs), 'node leases')
     const ranges = this.#ranges
     if (ranges === null || watched.range.merge.frozen !== null) return
@@ -216,17 +216,17 @@ export class RangeLeaders {
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {
-      if (!owed.underWay && owed.againMs <= nowMs) this.#takeRoutes(node, owed, ranges)
+      if (!owed.underWay && owed.againMs <= nowMs) this.#removeRoutes(node, owed, ranges)
     }
   }
 
-  #owe(led: Led, node: string, incarnation: number): void {
+  #scheduleRouteRemoval(led: Leadership, node: string, incarnation: number): void {
     if (led.owed.get(node)?.incarnation === incarnation) return
     led.owed.set(node, { incarnation, underWay: false, againMs: 0 })
-    this.#lookSoon()
+    this.#pollSoon()
   }
 
-  #takeRoutes(
+  #removeRoutes(
     node: string,
     owed: { incarnation: number; underWay: boolean; againMs: number },
     ranges: InboxRanges,
@@ -237,14 +237,14 @@ export class RangeLeaders {
       .nodeGone(node, incarnation)
       .then(() => ranges.mutate(FIRST_KEY, { type: 'routed', key: FIRST_KEY, node, incarnation }))
       .catch((error: unknown) => {
-        const message = `Could not take back the routes of node ${node}: it is tried again`
-        // As this node starts, and as it stops.
-        const passes = error instanceof BrokerError && (error.code === 'UNAVAILABLE' || error.code === 'CLOSED')
-        this.#options.log[passes ? 'debug' : 'warn']({ err: error, host: node }, message)
+        const message = 'Failed to remove the routes of a fenced node: retrying'
+        // These errors are expected while this node starts or stops.
+        const isExpected = error instanceof BrokerError && (error.code === 'UNAVAILABLE' || error.code === 'CLOSED')
+        this.#options.log[isExpected ? 'debug' : 'warn']({ err: error, host: node }, message)
       })
       .finally(() => {
         owed.underWay = false
-        owed.againMs = this.#options.clock.monotonic() + AGAIN_MS
+        owed.againMs = this.#options.clock.monotonic() + RETRY_MS
       })
   }
 }

@@ -16,27 +16,29 @@ export interface FrontLeasesOptions {
   clock: Clock
   log: Logger
   ports: LeasePorts
-  /** The ranges of which this store has a replica. */
+  /** Returns the ranges that have a replica on this node. */
   here: () => RangeDescriptor[]
-  /** The machine has slept: told at once. */
+  /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
-  /** As {@link LeasePorts.send}, to this store. */
+  /** Like {@link LeasePorts.send}, for a request to this node's own store. */
   askHere: (range: string, ask: Ask, reply: (answer: Answer) => void) => void
 }
 
-/** Who answered a range's asks last, and when. */
-interface Heard {
+/** The store that last granted a range's lease, and when. */
+interface LastGrant {
   store: string
   ms: number
 }
 
 /** Requests go only to the store that granted the last one, until one stays unanswered. Then they go to all voters. */
-const HEARD_MS = 750
+const LAST_GRANT_MS = 750
 /** A longer suspend of the machine invalidates the leases. A shorter one fits in the time reserved for closing. */
 const SLEPT_MS = 500
 const FIRST_KEY = new Uint8Array(0)
 
-/** The front end's side of node leases: from all ranges of `inbox`, for its clients' sessions may be in any. */
+/**
+ * Holds this node's leases. It needs one from every `inbox` range, because its clients' sessions may be in any of them.
+ */
 export class FrontLeases implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
   /** Connections closed because a lease ended, or the node was fenced. */
@@ -46,15 +48,15 @@ export class FrontLeases implements LeaseWatch {
   /** Counts splits and merges that closed suspended connections: see {@link #carryOver}. */
   discontinuities = 0
   readonly owners = new Owners()
-  /** Routes of this node's subscribers are made again, by a new incarnation. Resolves when all are. */
+  /** Adds the routes of this node's subscribers again under a new incarnation. Resolves when all are added. */
   renew: (incarnation: number) => Promise<void> = async () => {}
   readonly #options: FrontLeasesOptions
   readonly #machine: NodeHolder
   #ranges: InboxRanges | null = null
-  /** All ranges, in order; empty = not known yet. */
+  /** All ranges in key order. Empty until they are known. */
   #spans: readonly RangeDescriptor[] = []
-  readonly #heard = new Map<string, Heard>()
-  /** What was entered, by range; null = under way. */
+  readonly #lastGrants = new Map<string, LastGrant>()
+  /** The incarnation that this node has registered in each range, or null while the `enter` command is in flight. */
   readonly #entered = new Map<string, number | null>()
   /** The ranges whose connections are suspended. Null: the ranges have changed, so every connection must be checked. */
   #suspended: readonly RangeDescriptor[] | null = null
@@ -69,7 +71,7 @@ export class FrontLeases implements LeaseWatch {
     this.#machine = new NodeHolder(options.node, options.incarnations.next())
     this.#suspendedMs = options.clock.suspendedMs?.() ?? 0
     options.ports.attach((from, range, message) => {
-      if (message.type === 'answer') this.#answered(from, range, message.answer)
+      if (message.type === 'answer') this.#onResponse(from, range, message.answer)
       else if (message.type === 'ask')
         options.askHere(range, message.ask, (answer) => options.ports.send(from, range, { type: 'answer', answer }))
     })
@@ -79,7 +81,7 @@ export class FrontLeases implements LeaseWatch {
     return this.#machine.incarnation
   }
 
-  /** Leases that count now. */
+  /** Number of leases that are currently valid. */
   get held(): number {
     const nowMs = this.#nowMs()
     return this.#spans.filter(({ id }) => this.#machine.holds(id, nowMs)).length
@@ -110,7 +112,7 @@ export class FrontLeases implements LeaseWatch {
     return ports.fastTakeover() && (await ports.refusesConnections(node))
   }
 
-  /** Resolves when a session may be attached; refuses where that takes longer than `msMax`. */
+  /** Resolves when the session may be attached. Rejects if that takes longer than `msMax`. */
   async ready(key: Uint8Array, msMax: number): Promise<void> {
     if (this.#isReady(key)) return
     await new Promise<void>((resolve) => {
@@ -123,17 +125,20 @@ export class FrontLeases implements LeaseWatch {
       this.tick()
     })
     if (this.#isReady(key)) return
-    throw new BrokerError('UNAVAILABLE', 'Cannot attach a session: its range has given this node no lease; try again')
+    throw new BrokerError(
+      'UNAVAILABLE',
+      "Cannot attach a session: this node has no lease from the session's range, which may have no quorum; try again",
+    )
   }
 
-  /** A range says that this incarnation is held for gone. */
+  /** Handles a range's response that this incarnation is fenced. */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
     this.#machine.fence(incarnation)
-    this.#comeBack()
+    this.#reincarnate()
   }
 
-  /** Another leader is known of some range that is here: it is asked at once. */
+  /** Immediately requests all overdue leases, because a local range may have a new leader. */
   ledAnew(): void {
     const nowMs = this.#nowMs()
     for (const { id } of this.#spans) if (nowMs >= this.#machine.activeUntilMs(id)) this.#machine.soon(id)
@@ -144,7 +149,7 @@ export class FrontLeases implements LeaseWatch {
     if (nowMs >= this.untilMs) this.tick()
   }
 
-  /** What time brings. */
+  /** Renews leases, suspends or closes connections whose leases are overdue, and retries pending detaches. */
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
@@ -154,13 +159,13 @@ export class FrontLeases implements LeaseWatch {
     if (this.#slept() && this.#machine.doubt().length > 0) this.#closeLost()
     for (const { key } of this.#waiting) this.#machine.soon(rangeOf(this.#spans, key)?.id ?? '')
     const { asks, close } = this.#machine.tick(nowMs)
-    for (const { range, ask } of asks) this.#ask(range, ask, nowMs)
+    for (const { range, ask } of asks) this.#request(range, ask, nowMs)
     if (close.length > 0) this.#closeLost()
     this.#settle()
     this.owners.settle(this.#ranges, this.incarnation)
   }
 
-  /** Where all that this node had is given up, nobody need hold it for gone. */
+  /** Sends `exit` to all ranges if this node holds no more sessions, so that it does not have to be fenced. */
   async leave(): Promise<void> {
     const ranges = this.#ranges
     this.#ranges = null
@@ -172,7 +177,7 @@ export class FrontLeases implements LeaseWatch {
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
     })
-    // Else the next incarnation says so, or the lease ends.
+    // Failures are harmless: the next incarnation, or the expiry of the lease, fences this one.
     await Promise.allSettled(exits)
   }
 
@@ -226,26 +231,29 @@ export class FrontLeases implements LeaseWatch {
     }
   }
 
-  #ask(range: string, ask: Ask, nowMs: number): void {
+  #request(range: string, ask: Ask, nowMs: number): void {
     const { node, askHere, ports } = this.#options
-    const heard = this.#heard.get(range)
+    const lastGrant = this.#lastGrants.get(range)
     const replicas = this.#spans.find(({ id }) => id === range)?.replicas ?? []
     for (const { store, role } of replicas) {
-      if (heard !== undefined && nowMs - heard.ms < HEARD_MS ? store !== heard.store : role !== 'voter') continue
-      if (store === node) askHere(range, ask, (answer) => this.#answered(node, range, answer))
+      if (
+        lastGrant !== undefined && nowMs - lastGrant.ms < LAST_GRANT_MS ? store !== lastGrant.store : role !== 'voter'
+      )
+        continue
+      if (store === node) askHere(range, ask, (answer) => this.#onResponse(node, range, answer))
       else ports.send(store, range, { type: 'ask', ask })
     }
   }
 
-  #answered(from: string, range: string, answer: Answer): void {
+  #onResponse(from: string, range: string, answer: Answer): void {
     const nowMs = this.#nowMs()
-    if (answer.type === 'granted') this.#heard.set(range, { store: from, ms: nowMs })
+    if (answer.type === 'granted') this.#lastGrants.set(range, { store: from, ms: nowMs })
     this.#machine.answered(range, answer, nowMs)
-    if (this.#machine.state === 'fenced') this.#comeBack()
+    if (this.#machine.state === 'fenced') this.#reincarnate()
     else this.#settle()
   }
 
-  /** Leases have come, or gone. */
+  /** Updates connections and waiting attaches after leases were granted or lost. */
   #settle(): void {
     this.#updateSuspended()
     this.#enterHeld()
@@ -255,7 +263,9 @@ export class FrontLeases implements LeaseWatch {
     for (const { done } of ready) done()
   }
 
-  /** Says that this incarnation is here, so that those before it are fenced at once. */
+  /**
+   * Registers this incarnation in each range that has granted it a lease, which immediately fences the earlier ones.
+   */
   #enterHeld(): void {
     const nowMs = this.#nowMs()
     const { node } = this.#options
@@ -284,7 +294,7 @@ export class FrontLeases implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // Its lease is of before the split: it covers the part that was cut off.
+      // A new range inherits its parent's lease, which was granted before the split and so covers the child's keys.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }
@@ -293,7 +303,7 @@ export class FrontLeases implements LeaseWatch {
     for (const { id } of before) {
       if (spans.some((span) => span.id === id)) continue
       this.#machine.leave(id)
-      this.#heard.delete(id)
+      this.#lastGrants.delete(id)
       this.#entered.delete(id)
     }
     this.#closeLost()
@@ -307,18 +317,21 @@ export class FrontLeases implements LeaseWatch {
     const closed = this.owners.closeWhere(({ key }) => isLost(key))
     if (closed === 0) return
     this.closed += closed
-    const message = 'Closed connections: this node has no lease of the ranges that hold their sessions'
+    const message = 'Node lease expired: closed the connections of the affected sessions'
     this.#options.log.warn({ connections: closed }, message)
   }
 
-  /** Nothing of before counts any more: it begins anew, as after a start. */
-  #comeBack(): void {
+  /** Recovers from being fenced: closes all connections that own sessions and continues under a new incarnation. */
+  #reincarnate(): void {
     const { log, node, incarnations } = this.#options
     this.fenced++
     const closed = this.owners.closeWhere(() => true)
     this.closed += closed
     const incarnation = incarnations.next()
-    log.warn({ host: node, incarnation, connections: closed }, 'This node was held for gone: it begins anew')
+    log.warn(
+      { host: node, incarnation, connections: closed },
+      'This node was fenced: closed its connections and rejoining with a new incarnation',
+    )
     this.#entered.clear()
     this.#machine.reincarnate(incarnation)
     this.#settle()
@@ -327,7 +340,7 @@ export class FrontLeases implements LeaseWatch {
         this.#machine.registered(incarnation)
         this.#settle()
       },
-      (error: unknown) => log.error({ err: error }, 'Could not make the routes of this node again'),
+      (error: unknown) => log.error({ err: error }, "Failed to restore this node's routes after it was fenced"),
     )
     this.tick()
   }

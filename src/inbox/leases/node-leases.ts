@@ -18,7 +18,7 @@ export interface NodeLeasesOptions {
 
 const TICK_MS = 250
 
-/** Both sides of the node leases of this node: those that it gives out, and those that it holds. */
+/** Runs both sides of the lease protocol on this node: granting leases as a range leader, and holding its own. */
 export class NodeLeases {
   readonly leaders: RangeLeaders
   readonly front: FrontLeases

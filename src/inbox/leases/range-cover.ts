@@ -4,8 +4,8 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 const FIRST = new Uint8Array(0)
 
 /**
- * The ranges that hold all keys now, in their order, of descriptors of different age: the newest where two hold the same
- * key. Null where some keys are in none: half of a split or merge is not heard of yet.
+ * Selects, from descriptors of different ages, the ranges that cover the key space, in key order. Where two overlap,
+ * the newer one wins. Returns null if there is a gap, which means that only half of a split or merge is known yet.
  */
 export function arrange(descriptors: readonly RangeDescriptor[]): RangeDescriptor[] | null {
   const newest = new Map<string, RangeDescriptor>()
@@ -25,7 +25,7 @@ export function arrange(descriptors: readonly RangeDescriptor[]): RangeDescripto
   return at === undefined ? kept : null
 }
 
-/** The one of `ranges`, as {@link arrange} gives them, that holds the key. */
+/** Returns the range that contains the key. `ranges` must come from {@link arrange}. */
 export function rangeOf(ranges: readonly RangeDescriptor[], key: Uint8Array): RangeDescriptor | null {
   let low = 0
   for (let high = ranges.length - 1; low < high; ) {

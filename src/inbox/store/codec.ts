@@ -1,10 +1,10 @@
 /**
- * A batch of commands as the log holds it:
+ * Format of a command batch in the Raft log:
  *
  *     version u8 | messages varint | message... | commands varint | command...
  *
- * Commands name messages by their place, so that a payload for ten thousand inboxes is there once. Messages are told
- * apart by object identity, which costs nothing. Hot path: `insert` and `trim` (bench: `insert`).
+ * Commands refer to messages by index, so a payload for ten thousand inboxes is stored once. Messages are deduplicated
+ * by object identity, which is free. Hot path: `insert` and `trim` (bench: `insert`).
  */
 import { assert, unreachable } from '../../base/assert.ts'
 import type { InboxId } from '../../base/ids.ts'
@@ -18,7 +18,7 @@ import { damaged, Reading, Writer } from './wire.ts'
 
 const VERSION = 1
 
-/** By their place: new ones come at the end. */
+/** A command's index in this list is its stored type code. Add new types at the end. */
 const TYPES: readonly Command['type'][] = [
   'insert',
   'trim',
@@ -237,66 +237,66 @@ function writeNumbers(writer: Writer, numbers: readonly number[]): void {
   for (const number of numbers) writer.varint(number)
 }
 
-/** Null as 0, else one more than the number. */
+/** Writes `value + 1`, or 0 for null. */
 function writeOptional(writer: Writer, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
 }
 
-// --- and back
+// --- decoding
 
 export function decodeCommands(entry: Uint8Array): Command[] {
-  const reading = new Reading(entry)
-  const version = reading.u8()
+  const reader = new Reading(entry)
+  const version = reader.u8()
   if (version !== VERSION) throw damaged(`a batch has version ${version}`)
   const messages: Message[] = []
-  for (let left = reading.varint(); left > 0; left--) messages.push(reading.message())
+  for (let left = reader.varint(); left > 0; left--) messages.push(reader.message())
   const commands: Command[] = []
-  for (let left = reading.varint(); left > 0; left--) {
-    const type = TYPES[reading.u8()]
+  for (let left = reader.varint(); left > 0; left--) {
+    const type = TYPES[reader.u8()]
     if (type === undefined) throw damaged('a command has an unknown type')
-    commands.push(readCommand(reading, type, reading.bytes(), messages))
+    commands.push(readCommand(reader, type, reader.bytes(), messages))
   }
-  reading.end()
+  reader.end()
   return commands
 }
 
-function readCommand(reading: Reading, type: Command['type'], key: Uint8Array, messages: readonly Message[]): Command {
+function readCommand(reader: Reading, type: Command['type'], key: Uint8Array, messages: readonly Message[]): Command {
   switch (type) {
     case 'insert':
-      return readInsert(reading, key, messages)
+      return readInsert(reader, key, messages)
     case 'trim':
       return {
-        ...{ type, key, ...readFence(reading) },
-        ...{ number: reading.varint(), ranges: readNumbers(reading), messages: reading.varint() },
-        ...{ bytes: reading.varint(), floor: reading.varint(), window: reading.varint() },
+        ...{ type, key, ...readFence(reader) },
+        ...{ number: reader.varint(), ranges: readNumbers(reader), messages: reader.varint() },
+        ...{ bytes: reader.varint(), floor: reader.varint(), window: reader.varint() },
       }
     case 'received':
-      return { type, key, ...readFence(reading), sequence: reading.varint() }
+      return { type, key, ...readFence(reader), sequence: reader.varint() }
     case 'receive':
     case 'release':
-      return { type, key, ...readFence(reading), packetId: reading.varint() }
+      return { type, key, ...readFence(reader), packetId: reader.varint() }
     case 'again':
     case 'refuse':
-      return { type, key, ...readFence(reading), packetId: reading.varint(), digest: reading.varint() }
+      return { type, key, ...readFence(reader), packetId: reader.varint(), digest: reader.varint() }
     case 'attach':
-      return readAttach(reading, key, messages)
+      return readAttach(reader, key, messages)
     case 'detach':
-      return readDetach(reading, key)
+      return readDetach(reader, key)
     case 'remove':
-      return { type, key, incarnation: readOptional(reading) }
+      return { type, key, incarnation: readOptional(reader) }
     case 'subscribe':
-      return { type, key, ...readFence(reading), subscriptions: readList(reading, readSubscription) }
+      return { type, key, ...readFence(reader), subscriptions: readList(reader, readSubscription) }
     case 'confirm':
     case 'unsubscribe':
-      return { type, key, ...readFence(reading), filters: readList(reading, (each) => each.text()) }
+      return { type, key, ...readFence(reader), filters: readList(reader, (each) => each.text()) }
     case 'fired':
-      return { type, key, number: reading.varint() }
+      return { type, key, number: reader.varint() }
     case 'expire':
-      return { type, key, incarnation: reading.varint(), sinceMs: reading.varint() }
+      return { type, key, incarnation: reader.varint(), sinceMs: reader.varint() }
     case 'due': {
-      const kind = TIMERS[reading.u8()]
-      assert(kind !== undefined, 'A timer in the log is of a known kind')
-      return { type, key, kind, dueMs: reading.varint(), number: reading.varint() }
+      const kind = TIMERS[reader.u8()]
+      assert(kind !== undefined, 'A timer in the log must have a known kind')
+      return { type, key, kind, dueMs: reader.varint(), number: reader.varint() }
     }
     case 'index':
     case 'sweep':
@@ -305,33 +305,33 @@ function readCommand(reading: Reading, type: Command['type'], key: Uint8Array, m
     case 'fence':
     case 'exit':
     case 'routed':
-      return { type, key, node: reading.text(), incarnation: reading.varint() }
+      return { type, key, node: reader.text(), incarnation: reader.varint() }
     default:
-      return readMemberCommand(reading, type, key)
+      return readMemberCommand(reader, type, key)
   }
 }
 
-function readMemberCommand(reading: Reading, type: MemberCommand['type'], key: Uint8Array): MemberCommand {
-  const member = reading.text()
+function readMemberCommand(reader: Reading, type: MemberCommand['type'], key: Uint8Array): MemberCommand {
+  const member = reader.text()
   if (type === 'join') {
-    const incarnation = reading.varint()
-    return { type, key, member, incarnation, options: readOptions(reading), limits: readLimits(reading) }
+    const incarnation = reader.varint()
+    return { type, key, member, incarnation, options: readOptions(reader), limits: readLimits(reader) }
   }
-  if (type === 'leave') return { type, key, member, incarnation: readOptional(reading) }
-  const connection = reading.text()
+  if (type === 'leave') return { type, key, member, incarnation: readOptional(reader) }
+  const connection = reader.text()
   switch (type) {
     case 'member-open':
       return {
-        ...{ type, key, member, connection, incarnation: reading.varint(), attachment: reading.varint() },
-        ...{ node: reading.text(), nodeIncarnation: reading.varint(), credit: reading.varint() },
+        ...{ type, key, member, connection, incarnation: reader.varint(), attachment: reader.varint() },
+        ...{ node: reader.text(), nodeIncarnation: reader.varint(), credit: reader.varint() },
       }
     case 'member-close':
       return { type, key, member, connection }
     case 'member-trim':
-      return { type, key, member, connection, sequences: readNumbers(reading) }
+      return { type, key, member, connection, sequences: readNumbers(reader) }
     case 'member-bind': {
-      const sequence = reading.varint()
-      return { type, key, member, connection, sequence, packetId: reading.varint(), released: reading.u8() === 1 }
+      const sequence = reader.varint()
+      return { type, key, member, connection, sequence, packetId: reader.varint(), released: reader.u8() === 1 }
     }
     default:
       return unreachable(type)
@@ -340,82 +340,82 @@ function readMemberCommand(reading: Reading, type: MemberCommand['type'], key: U
 
 const NO_IDS: readonly number[] = []
 
-function readInsert(reading: Reading, key: Uint8Array, messages: readonly Message[]): InsertCommand {
-  const flags = reading.u8()
-  const incarnation = reading.varint()
-  const message = readMessageAt(reading, messages)
-  const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? readNumbers(reading) : NO_IDS
-  const dedup = (flags & DEDUP) !== 0 ? readDedup(reading, (flags & FLOOR) !== 0) : null
+function readInsert(reader: Reading, key: Uint8Array, messages: readonly Message[]): InsertCommand {
+  const flags = reader.u8()
+  const incarnation = reader.varint()
+  const message = readMessageAt(reader, messages)
+  const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? readNumbers(reader) : NO_IDS
+  const dedup = (flags & DEDUP) !== 0 ? readDedup(reader, (flags & FLOOR) !== 0) : null
   const qos = (flags & 3) as QoS
   const retain = (flags & RETAIN) !== 0
   const standing = (flags & STANDING) !== 0
   return { type: 'insert', key, incarnation, qos, retain, standing, subscriptionIds, message, dedup }
 }
 
-function readDedup(reading: Reading, hasFloor: boolean): Dedup {
-  const dedup = { publisher: reading.text() as InboxId, number: reading.varint() }
-  return hasFloor ? { ...dedup, floor: reading.varint() } : dedup
+function readDedup(reader: Reading, hasFloor: boolean): Dedup {
+  const dedup = { publisher: reader.text() as InboxId, number: reader.varint() }
+  return hasFloor ? { ...dedup, floor: reader.varint() } : dedup
 }
 
-function readAttach(reading: Reading, key: Uint8Array, messages: readonly Message[]): Command {
-  const at = { connection: reading.text(), node: reading.text(), nodeIncarnation: reading.varint() }
-  const head = { ...at, cleanStart: reading.u8() === 1 }
-  const expirySeconds = reading.varint()
-  const will = reading.u8() === 0 ? null : { message: readMessageAt(reading, messages), delaySeconds: reading.varint() }
-  const client = { user: reading.text(), address: reading.text(), protocol: reading.u8() as 3 | 4 | 5 }
-  return { type: 'attach', key, ...head, expirySeconds, will, ...client, limits: readLimits(reading) }
+function readAttach(reader: Reading, key: Uint8Array, messages: readonly Message[]): Command {
+  const at = { connection: reader.text(), node: reader.text(), nodeIncarnation: reader.varint() }
+  const head = { ...at, cleanStart: reader.u8() === 1 }
+  const expirySeconds = reader.varint()
+  const will = reader.u8() === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
+  const client = { user: reader.text(), address: reader.text(), protocol: reader.u8() as 3 | 4 | 5 }
+  return { type: 'attach', key, ...head, expirySeconds, will, ...client, limits: readLimits(reader) }
 }
 
-function readMessageAt(reading: Reading, messages: readonly Message[]): Message {
-  const message = messages[reading.varint()]
-  if (message === undefined) throw damaged('a command names a message that is not there')
+function readMessageAt(reader: Reading, messages: readonly Message[]): Message {
+  const message = messages[reader.varint()]
+  if (message === undefined) throw damaged('a command refers to a missing message')
   return message
 }
 
-function readFence(reading: Reading): { incarnation: number; connection: string } {
-  return { incarnation: reading.varint(), connection: reading.text() }
+function readFence(reader: Reading): { incarnation: number; connection: string } {
+  return { incarnation: reader.varint(), connection: reader.text() }
 }
 
-function readLimits(reading: Reading): InboxLimits {
-  const messagesMax = reading.varint()
-  const bytesMax = reading.varint()
-  const flags = reading.u8()
+function readLimits(reader: Reading): InboxLimits {
+  const messagesMax = reader.varint()
+  const bytesMax = reader.varint()
+  const flags = reader.u8()
   const dropPolicy = (flags & 1) !== 0 ? 'newest' : 'oldest'
-  return { messagesMax, bytesMax, dropPolicy, queueQos0: (flags & 2) !== 0, filtersMax: reading.varint() }
+  return { messagesMax, bytesMax, dropPolicy, queueQos0: (flags & 2) !== 0, filtersMax: reader.varint() }
 }
 
-function readOptions(reading: Reading): SubscriptionOptions {
-  return decodeSubscription('', reading.bytes()).options
+function readOptions(reader: Reading): SubscriptionOptions {
+  return decodeSubscription('', reader.bytes()).options
 }
 
-function readSubscription(reading: Reading): InboxSubscription {
-  const filter = reading.text()
-  return decodeSubscription(filter, reading.bytes())
+function readSubscription(reader: Reading): InboxSubscription {
+  const filter = reader.text()
+  return decodeSubscription(filter, reader.bytes())
 }
 
-function readNumbers(reading: Reading): number[] {
-  return readList(reading, (each) => each.varint())
+function readNumbers(reader: Reading): number[] {
+  return readList(reader, (each) => each.varint())
 }
 
-function readList<Item>(reading: Reading, read: (reading: Reading) => Item): Item[] {
+function readList<Item>(reader: Reading, read: (reader: Reading) => Item): Item[] {
   const items: Item[] = []
-  for (let left = reading.varint(); left > 0; left--) items.push(read(reading))
+  for (let left = reader.varint(); left > 0; left--) items.push(read(reader))
   return items
 }
 
-function readOptional(reading: Reading): number | null {
-  const value = reading.varint()
+function readOptional(reader: Reading): number | null {
+  const value = reader.varint()
   return value === 0 ? null : value - 1
 }
 
 /** In place of the `discardWill` flag. Sent only while the feature gate `fast-takeover` is open. */
 const DETACH_ABANDONED = 2
 
-function readDetach(reading: Reading, key: Uint8Array): DetachCommand {
-  const fence = readFence(reading)
-  const expirySeconds = readOptional(reading)
-  const will = reading.u8()
-  const sentUpTo = reading.varint()
+function readDetach(reader: Reading, key: Uint8Array): DetachCommand {
+  const fence = readFence(reader)
+  const expirySeconds = readOptional(reader)
+  const will = reader.u8()
+  const sentUpTo = reader.varint()
   const command: DetachCommand = { type: 'detach', key, ...fence, expirySeconds, discardWill: will === 1, sentUpTo }
   if (will === DETACH_ABANDONED) command.abandoned = true
   return command

@@ -1,12 +1,12 @@
 import type { Message } from '../../base/message.ts'
 import type { Command } from './command.ts'
 
-/** Beside key and message. */
+/** Estimated size of a command without its key and message. */
 const OVERHEAD_BYTES = 64
 
 /**
- * Approximate sizes of commands in the log, for limits. A message that several commands in a row share counts for the
- * first: so one for ten thousand inboxes is not refused for its size.
+ * Returns a function that estimates a command's size in the log, for queue and batch limits. A message shared by
+ * consecutive commands counts only once, so a fan-out to ten thousand inboxes is not rejected for its size.
  */
 export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null

@@ -16,8 +16,8 @@ import type {
 import type { TimerKind } from './schema.ts'
 
 /**
- * What goes through the log. `key` is the inbox's start (see `schema.ts`): the command is routed by it. Every command
- * may be applied twice: by content, or because a number says so.
+ * The commands in an `inbox` range's Raft log. `key` is the inbox's key prefix (see `schema.ts`) and selects the range.
+ * Every command is idempotent, either by its content or through a sequence number.
  */
 export type Command =
   | AttachCommand
@@ -30,14 +30,14 @@ export type Command =
   | TrimCommand
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
-  /** With DUP. */
+  /** Like `receive`, for a PUBLISH with DUP set. */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
-  /** The client is told that it failed. */
+  /** Records that the QoS 2 publish was rejected. */
   | (Fenced & { type: 'refuse'; packetId: number; digest: number })
   | (Fenced & { type: 'release'; packetId: number })
   | { type: 'fired'; key: Uint8Array; number: number }
   | JoinCommand
-  /** `incarnation` null = whichever session of the member. */
+  /** A null `incarnation` matches any session of the member. */
   | { type: 'leave'; key: Uint8Array; member: string; incarnation: number | null }
   | MemberOpenCommand
   | (Member & { type: 'member-close' })
@@ -47,13 +47,16 @@ export type Command =
   | { type: 'index'; key: Uint8Array }
   | NodeCommand
   | { type: 'sweep'; key: Uint8Array }
-  /** Ends a session that nobody has had since then. */
+  /** Ends a session that has been offline since `sinceMs`. */
   | { type: 'expire'; key: Uint8Array; incarnation: number; sinceMs: number }
 
 /**
- * About a node, to a range: `key` is any of its keys. `enter`: sessions of this incarnation may be attached from now on,
- * those of earlier ones are fenced. `fence`: this one is held for gone. `exit`: it has given up all that it had. `routed`:
- * the routes of fenced ones are taken back.
+ * Changes a range's record of a node. `key` is any key in the range.
+ *
+ * - `enter`: this incarnation may attach sessions from now on, and earlier incarnations are fenced.
+ * - `fence`: this incarnation may no longer hold sessions.
+ * - `exit`: this incarnation has detached all of its sessions and is stopping.
+ * - `routed`: the routes of the fenced incarnations have been removed.
  */
 export interface NodeCommand {
   type: 'enter' | 'fence' | 'exit' | 'routed'
@@ -69,7 +72,10 @@ export interface Fenced {
   connection: string
 }
 
-/** A member of the group whose inbox is `key`: fenced by the connection that opened its feed. */
+/**
+ * Identifies a member of the group whose inbox is `key`. The command is valid only for the connection that opened the
+ * member's feed.
+ */
 export interface Member {
   key: Uint8Array
   member: string
@@ -81,7 +87,7 @@ export interface AttachCommand {
   key: Uint8Array
   connection: string
   node: string
-  /** Of the process that asks: refused where it is held for gone. */
+  /** The incarnation of the requesting node. The attach is rejected if that incarnation is fenced. */
   nodeIncarnation: number
   cleanStart: boolean
   expirySeconds: number
@@ -92,7 +98,7 @@ export interface AttachCommand {
   limits: InboxLimits
 }
 
-/** `incarnation` 0: whichever, for the connection had but one. */
+/** An `incarnation` of 0 matches any, because the connection id alone identifies the session. */
 export interface DetachCommand extends Fenced {
   type: 'detach'
   expirySeconds: number | null
@@ -114,25 +120,28 @@ export interface InsertCommand {
   dedup: Dedup | null
 }
 
-/** Acknowledged entries go; the owner may push further. */
+/** Deletes acknowledged entries and extends the window of entries that the owner may push. */
 export interface TrimCommand extends Fenced {
   type: 'trim'
-  /** 1 and rising for each connection: a repetition changes nothing. */
+  /** Counts a connection's trims from 1, so that a repeated trim is ignored. */
   number: number
-  /** Sequences as pairs of first and last. */
+  /** The sequences to delete, as flat pairs of first and last. */
   ranges: readonly number[]
-  /** What the ranges hold: the owner knows, so that nothing is read. */
+  /**
+   * Count and size of the deleted entries. The owner supplies them, so that applying the trim need not read the
+   * entries.
+   */
   messages: number
   bytes: number
-  /** Everything below is acknowledged, by this or an earlier trim. */
+  /** All entries below this sequence are acknowledged, by this trim or an earlier one. */
   floor: number
-  /** See `Tally.window`. */
+  /** See `QueueState.window`. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
-  /** Of the member's session: an older owner does not take the place of a newer one. */
+  /** The member's session incarnation and attachment number, so that a former owner cannot replace a newer one. */
   incarnation: number
   attachment: number
   node: string
@@ -151,11 +160,11 @@ export interface JoinCommand {
   member: string
   incarnation: number
   options: SubscriptionOptions
-  /** Of the group's queue, from now on. `filtersMax`: of its members, 0 = any number. */
+  /** The new limits of the group's queue. Here `filtersMax` is the maximum number of members, and 0 means no limit. */
   limits: InboxLimits
 }
 
-/** A timer of the index came due. Checked against the record: a stale one changes nothing. */
+/** Fires a timer from the time index. It is checked against the inbox's record, so a stale timer has no effect. */
 export interface DueCommand {
   type: 'due'
   key: Uint8Array
@@ -166,17 +175,17 @@ export interface DueCommand {
 
 export type Response =
   | InsertResult
-  /** Done; for `release` and `remove`: it was there. */
+  /** Success. For `release` and `remove`, it also means that the target existed. */
   | 'done'
-  /** Nothing to do: it was not there. */
+  /** The target did not exist, so nothing changed. */
   | 'none'
-  /** Somebody else owns the session, or it is gone. */
+  /** The session has ended, or another connection owns it. */
   | 'conflict'
-  /** The group has all the members that it may have. */
+  /** The group has reached its member limit. */
   | 'quota'
-  /** The node that asks is held for gone. */
+  /** The requesting node is fenced. */
   | 'fenced'
-  /** Another node has the session still: it was told to close its connection. */
+  /** Another node still holds the session, and is being notified to close its connection. */
   | 'held'
   | AttachedAnswer
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
@@ -196,7 +205,7 @@ export interface AttachedAnswer {
   received: { packetId: number; number: number }[]
   ended: { incarnation: number; subscriptions: InboxSubscription[] } | null
   previous: { connection: string; node: string } | null
-  /** The last sequence of its queue. Older builds do not say. */
+  /** The last sequence in the session's queue. Earlier releases do not send it. */
   tail?: number
   /** Set while a will of an earlier connection is being published. Earlier releases never set it. */
   willPending?: true
@@ -223,14 +232,14 @@ export type Query =
   /** With `wills`, the answer is `will-pending` while a will of this client id is being published. Earlier releases ignore it. */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
-  /** Entries of the queue in [from, to], at most so many; `bytesMax` is exceeded by one entry at most. */
+  /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Where a QoS 0 message for a session goes, or what becomes of it. With `others` the answer is `locations`, for this inbox and
-   * for those. Earlier releases ignore the field.
+   * Looks up where a QoS 0 message for an inbox must go. With `others`, the response is `locations`, for this inbox and
+   * the others. Earlier releases ignore that field.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
-  /** Heads in [from, to), as far as the range goes. */
+  /** Lists the sessions in [from, to), up to the end of the range. */
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
   | { type: 'queue'; key: Uint8Array }
@@ -240,7 +249,7 @@ export type Answer =
   | 'conflict'
   | InboxHead
   | FeedAnswer
-  /** `examined`: there is nothing else up to here. `values` are as stored. */
+  /** `values` are encoded entries. The response contains every entry up to the sequence `examined`. */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
   | 'drop'
@@ -248,14 +257,14 @@ export type Answer =
   | 'will-pending'
   /** Null for an inbox outside of this range. */
   | { type: 'locations'; locations: (Location | null)[] }
-  /** Nodes of the session's owner, or of the group's members; `queue`: it may wait where none of them takes it. */
+  /** The nodes of the connected session or group members. `queue`: the message is stored if none of them takes it. */
   | { type: 'online'; nodes: string[]; queue: boolean }
-  /** `last`: the last inbox that was looked at; null: there was none. */
+  /** `last` is the last inbox that was scanned, or null if there was none. */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | { type: 'queue'; messages: number; bytes: number }
 
-/** Where a feed begins: see `Tally`. */
+/** The queue state that a feed starts from: see `QueueState`. */
 export interface FeedAnswer {
   type: 'feed'
   head: number
@@ -266,26 +275,32 @@ export interface FeedAnswer {
   queueQos0: boolean
 }
 
-/** What the node's host is told of an applied entry. `name` is `nameOf(start)`. */
+/** What an applied log entry reports to the node's observer. `name` is `nameOf(start)` of the inbox. */
 export type Effect =
-  /** An entry for an attached session, ready to be pushed. */
+  /** An entry was appended to an attached session's queue and can be pushed. */
   | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
-  /** An entry of a group for a member whose feed is open. */
+  /** A group entry was assigned to a member whose feed is open. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
-  /** That connection has the session, or waits for it: any other one up to this attachment is to give it up. */
+  /**
+   * This connection has attached the session or is waiting for it. Every other connection up to this attachment must
+   * release it.
+   */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
-  /** Nobody has the session any more. */
+  /** The session was detached. */
   | { type: 'freed'; name: string }
   | EndedEffect
   | WillEffect
   | NodeEffect
   | ContendedEffect
-  /** `full-newest`: the new entry itself; `full-oldest`: others, for it; `session-ended`: the last member has left the group. */
+  /**
+   * `full-newest`: the new entry was dropped. `full-oldest`: older entries were dropped to make space. `session-ended`:
+   * the last member left the group.
+   */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
-  /** Differences that the batch made. */
+  /** The batch's changes to a tenant's counters. */
   | CountEffect
 
-/** A will is to be published. */
+/** A will is due and must be published. */
 export interface WillEffect {
   type: 'will'
   key: Uint8Array
@@ -294,7 +309,7 @@ export interface WillEffect {
   user: WillOwner['user']
 }
 
-/** What the range holds of a node has changed. */
+/** The range's record of a node has changed. */
 export interface NodeEffect {
   type: 'node'
   node: string
@@ -302,9 +317,9 @@ export interface NodeEffect {
   present: number
   fenced: number
   owesRoutes: boolean
-  /** A fence, by its leader or by a later incarnation of the node. */
+  /** True if the node was just fenced, by the range leader or by its own later incarnation. */
   isFence: boolean
-  /** Detached by this entry. */
+  /** Number of sessions that this log entry detached. */
   sessions: number
 }
 
@@ -320,14 +335,14 @@ export interface EndedEffect {
   key: Uint8Array
   name: string
   incarnation: number
-  /** `replaced`: the attach that replaced it takes the routes back. */
+  /** For `replaced`, the node that attached the new session removes the old routes. */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]
-  /** What its queue held. */
+  /** Number of messages that were still queued. */
   messages: number
 }
 
-/** How much more, or less, a tenant has in the range, and what happened to it. */
+/** Changes to a tenant's usage in the range, and counts of inserts, drops and wills. */
 export interface CountEffect {
   type: 'count'
   tenant: TenantId
@@ -335,9 +350,9 @@ export interface CountEffect {
   attached: number
   messages: number
   bytes: number
-  /** Of all sessions. */
+  /** Summed over the tenant's sessions. */
   subscriptions: number
-  /** Sessions in shared groups, once for each group. */
+  /** Shared group memberships. A session counts once for each group. */
   members: number
   inserts: number
   drops: number

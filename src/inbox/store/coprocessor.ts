@@ -17,7 +17,10 @@ import { fired } from './will.ts'
 
 export type InboxCoprocessor = Coprocessor<Command, Response, Query, Answer, Effect>
 
-/** The logic of `inbox` in a range: sessions, each with a queue, each fenced by incarnation and owner. */
+/**
+ * The state machine of an `inbox` range. It stores sessions and their queues, and accepts a session's commands only
+ * from its owner.
+ */
 export const inboxCoprocessor: InboxCoprocessor = {
   service: 'inbox',
   version: 1,
@@ -36,69 +39,69 @@ export const inboxCoprocessor: InboxCoprocessor = {
 }
 
 function mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect> {
-  const draft = new Draft(reader, context)
+  const txn = new Draft(reader, context)
   const responses: Response[] = []
-  for (const command of commands) responses.push(apply(draft, command))
-  return { responses, ...draft.finish() }
+  for (const command of commands) responses.push(apply(txn, command))
+  return { responses, ...txn.finish() }
 }
 
-function apply(draft: Draft, command: Command): Response {
+function apply(txn: Draft, command: Command): Response {
   switch (command.type) {
     case 'insert':
-      return insert(draft, command)
+      return insert(txn, command)
     case 'trim':
-      return trim(draft, command)
+      return trim(txn, command)
     case 'received':
-      return received(draft, command)
+      return received(txn, command)
     case 'receive':
     case 'again':
-      return receive(draft, command)
+      return receive(txn, command)
     case 'refuse':
-      return refuse(draft, command)
+      return refuse(txn, command)
     case 'release':
-      return release(draft, command)
+      return release(txn, command)
     case 'attach':
-      return attach(draft, command)
+      return attach(txn, command)
     case 'detach':
-      return detach(draft, command)
+      return detach(txn, command)
     case 'remove':
-      return remove(draft, command)
+      return remove(txn, command)
     case 'subscribe':
-      return subscribe(draft, command)
+      return subscribe(txn, command)
     case 'confirm':
-      return confirm(draft, command)
+      return confirm(txn, command)
     case 'unsubscribe':
-      return unsubscribe(draft, command)
+      return unsubscribe(txn, command)
     case 'fired':
-      return fired(draft, draft.box(command.key), command.number)
+      return fired(txn, txn.box(command.key), command.number)
     case 'join':
-      return join(draft, command)
+      return join(txn, command)
     case 'leave':
-      return leave(draft, command)
+      return leave(txn, command)
     case 'member-open':
-      return openMember(draft, command)
+      return openMember(txn, command)
     case 'member-close':
-      return closeMember(draft, command)
+      return closeMember(txn, command)
     case 'member-trim':
-      return trimMember(draft, command)
+      return trimMember(txn, command)
     case 'member-bind':
-      return bind(draft, command)
+      return bind(txn, command)
     case 'due':
-      return due(draft, command)
+      return due(txn, command)
     case 'index':
-      return indexSlice(draft)
+      return indexSlice(txn)
     case 'enter':
-      return enter(draft, command)
+      return enter(txn, command)
     case 'fence':
-      return fence(draft, command)
+      return fence(txn, command)
     case 'exit':
-      return exit(draft, command)
+      return exit(txn, command)
     case 'routed':
-      return routed(draft, command)
+      return routed(txn, command)
     case 'sweep':
-      return sweep(draft)
+      return sweep(txn)
     case 'expire':
-      return expire(draft, command)
+      return expire(txn, command)
     default:
       return unreachable(command)
   }

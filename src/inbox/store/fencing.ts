@@ -1,12 +1,12 @@
 /**
- * The front-end nodes that may have sessions of a range attached, and those that are held for gone.
+ * Tracks which nodes may have sessions attached in a range, and which are fenced.
  *
- * Each range keeps its own account: a node may be fenced in one range and not in another, until it finds out and comes
- * with a new incarnation. A fence is one small entry; what the node held is detached in slices after it, by whoever leads.
- * From the fence on nothing is attached for it, so each session is detached once, and its will settled once.
+ * Each range keeps its own records. A node may be fenced in one range but not in another, until it notices and returns
+ * with a new incarnation. A fence is one small log entry, after which the leader detaches the node's sessions in
+ * slices. A fenced node cannot attach sessions, so each session is detached once and its will is handled once.
  *
- * A split's right part knows no nodes: it finds them while its time index is built. After a merge a node that only the
- * right part has fenced is whole again: it may hold what it has in the left one.
+ * The right half of a split starts without node records and finds them while it builds its time index. After a merge, a
+ * node that only the right range had fenced is no longer fenced, because it may still hold sessions in the left range.
  */
 import type { Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
@@ -18,91 +18,100 @@ import type { Draft } from './transaction.ts'
 import { Writer } from './wire.ts'
 
 export interface NodeRecord {
-  /** Incarnation that may have sessions here; 0 = none. */
+  /** The incarnation that may hold sessions in this range, or 0 if none. */
   present: number
-  /** It and all before it are held for gone; 0 = none. */
+  /** The highest fenced incarnation, or 0 if none. All earlier ones are fenced too. */
   fenced: number
-  /** Sessions of fenced incarnations are being detached: all inboxes below are done. Null = all are. */
+  /** Progress of detaching the fenced sessions: inboxes below this key are done. Null when all are done. */
   swept: Uint8Array | null
-  /** Routes of fenced incarnations are to be taken back: the first range sees to that for all. */
+  /**
+   * True until the routes of the fenced incarnations are removed. Only the first range does this, on behalf of all
+   * ranges.
+   */
   owesRoutes: boolean
 }
 
 const FROM_START = Buffer.alloc(0)
 const VERSION = 1
 
-/** Whether the incarnation may have sessions here; a later one than is known has from now on. */
-export function admit(draft: Draft, node: string, incarnation: number): boolean {
-  const record = readNode(draft, node)
+/**
+ * Returns whether the incarnation may hold sessions in this range. A newer incarnation is admitted and fences the
+ * previous one.
+ */
+export function admit(txn: Draft, node: string, incarnation: number): boolean {
+  const record = readNode(txn, node)
   if (incarnation <= record.fenced || incarnation < record.present) return false
   if (incarnation === record.present) return true
   const before = record.present
   record.present = incarnation
-  if (before > 0) beginSweep(draft, record, before)
-  writeNode(draft, node, record, before > 0)
+  if (before > 0) beginSweep(txn, record, before)
+  writeNode(txn, node, record, before > 0)
   return true
 }
 
-export function isFenced(draft: Draft, node: string, incarnation: number): boolean {
-  return incarnation <= readNode(draft, node).fenced
+export function isFenced(txn: Draft, node: string, incarnation: number): boolean {
+  return incarnation <= readNode(txn, node).fenced
 }
 
-export function enter(draft: Draft, { node, incarnation }: NodeCommand): Response {
-  const before = readNode(draft, node)
-  if (!admit(draft, node, incarnation)) return 'fenced'
-  const record = readNode(draft, node)
-  // Such as routes of one that has left.
-  if (before.present === incarnation || !isFirst(draft) || record.owesRoutes) return 'done'
+export function enter(txn: Draft, { node, incarnation }: NodeCommand): Response {
+  const before = readNode(txn, node)
+  if (!admit(txn, node, incarnation)) return 'fenced'
+  const record = readNode(txn, node)
+  // The first range also removes any routes of earlier incarnations, such as one that exited cleanly.
+  if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
-  writeNode(draft, node, record, false)
+  writeNode(txn, node, record, false)
   return 'done'
 }
 
-export function fence(draft: Draft, { node, incarnation }: NodeCommand): Response {
-  const record = readNode(draft, node)
+export function fence(txn: Draft, { node, incarnation }: NodeCommand): Response {
+  const record = readNode(txn, node)
   if (incarnation <= record.fenced) return 'none'
   if (record.present <= incarnation) record.present = 0
-  beginSweep(draft, record, incarnation)
-  writeNode(draft, node, record, true)
+  beginSweep(txn, record, incarnation)
+  writeNode(txn, node, record, true)
   return 'done'
 }
 
-/** As a fence, where nothing is left to be detached. */
-export function exit(draft: Draft, { node, incarnation }: NodeCommand): Response {
-  const record = readNode(draft, node)
+/** Handles a clean shutdown: like a fence, but there are no sessions left to detach. */
+export function exit(txn: Draft, { node, incarnation }: NodeCommand): Response {
+  const record = readNode(txn, node)
   if (record.present !== incarnation) return 'none'
   record.present = 0
   record.fenced = Math.max(record.fenced, incarnation)
-  record.owesRoutes ||= isFirst(draft)
-  writeNode(draft, node, record, false)
+  record.owesRoutes ||= isFirst(txn)
+  writeNode(txn, node, record, false)
   return 'done'
 }
 
-export function routed(draft: Draft, { node, incarnation }: NodeCommand): Response {
-  const record = readNode(draft, node)
+export function routed(txn: Draft, { node, incarnation }: NodeCommand): Response {
+  const record = readNode(txn, node)
   if (!record.owesRoutes || record.fenced !== incarnation) return 'none'
   record.owesRoutes = false
-  writeNode(draft, node, record, false)
+  writeNode(txn, node, record, false)
   return 'done'
 }
 
-/** A session that is attached, or a member that is there, as found: its node may have more. */
-export function note(draft: Draft, node: string, incarnation: number): void {
-  const record = readNode(draft, node)
+/**
+ * Records the node of an attached session or connected member that the index rebuild found. The node may hold more of
+ * them.
+ */
+export function note(txn: Draft, node: string, incarnation: number): void {
+  const record = readNode(txn, node)
   if (incarnation <= record.fenced) {
     if (record.swept !== null) return
-    beginSweep(draft, record, record.fenced)
+    beginSweep(txn, record, record.fenced)
   } else if (record.present === 0) record.present = incarnation
   else if (incarnation === record.present) return
   else {
-    beginSweep(draft, record, Math.min(incarnation, record.present))
+    beginSweep(txn, record, Math.min(incarnation, record.present))
     record.present = Math.max(incarnation, record.present)
   }
-  writeNode(draft, node, record, false)
+  writeNode(txn, node, record, false)
 }
 
-/** What the left range of a merge needs to know: see above. */
+/** Returns the writes that merge the right range's node records into the left range. See the top of this file. */
 export function mergeNodes(
   reader: Reader,
   left: Uint8Array | undefined,
@@ -112,7 +121,7 @@ export function mergeNodes(
   const writes: Write[] = []
   let sweeping = false
   for (const { node, record } of readNodes(reader, right)) {
-    const value = joined(own.get(node) ?? NOBODY, record)
+    const value = joined(own.get(node) ?? EMPTY_RECORD, record)
     sweeping ||= value.swept !== null
     writes.push({ type: 'put', key: nodeKey(left, node), value: encodeNode(value) })
   }
@@ -128,7 +137,7 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
   return { present, fenced, swept: isSwept ? null : FROM_START, owesRoutes: left.owesRoutes }
 }
 
-/** All nodes that a range knows of. */
+/** Returns all node records of a range. */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
   const cursor = reader.cursor({ start: prefix, end: after(prefix) })
@@ -141,45 +150,45 @@ export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): {
   return nodes
 }
 
-function beginSweep(draft: Draft, record: NodeRecord, incarnation: number): void {
+function beginSweep(txn: Draft, record: NodeRecord, incarnation: number): void {
   record.fenced = Math.max(record.fenced, incarnation)
   record.swept = FROM_START
-  record.owesRoutes ||= isFirst(draft)
-  setSweeping(draft, true)
+  record.owesRoutes ||= isFirst(txn)
+  setSweeping(txn, true)
 }
 
-/** The range that begins where all keys do. */
-function isFirst(draft: Draft): boolean {
-  return draft.context.boundary.start === undefined
+/** Whether this range is the first one in the key space. */
+function isFirst(txn: Draft): boolean {
+  return txn.context.boundary.start === undefined
 }
 
-export function allNodes(draft: Draft): { node: string; record: NodeRecord }[] {
-  const prefix = nodesStart(draft.context.boundary.start)
-  return draft
+export function allNodes(txn: Draft): { node: string; record: NodeRecord }[] {
+  const prefix = nodesStart(txn.context.boundary.start)
+  return txn
     .scan({ start: prefix, end: after(prefix) })
     .map(({ key, value }) => ({ node: textOf(key, prefix), record: decodeNode(value) }))
 }
 
-function keyOf(draft: Draft, node: string): Uint8Array {
-  return nodeKey(draft.context.boundary.start, node)
+function keyOf(txn: Draft, node: string): Uint8Array {
+  return nodeKey(txn.context.boundary.start, node)
 }
 
-/** A command before, of the same batch, has changed what is known of the node. */
-export function isChanging(draft: Draft, node: string): boolean {
-  return draft.hasWritten(keyOf(draft, node))
+/** Whether an earlier command in this batch changed the node's record. */
+export function isChanging(txn: Draft, node: string): boolean {
+  return txn.hasWritten(keyOf(txn, node))
 }
 
-const NOBODY: NodeRecord = { present: 0, fenced: 0, swept: null, owesRoutes: false }
+const EMPTY_RECORD: NodeRecord = { present: 0, fenced: 0, swept: null, owesRoutes: false }
 
-function readNode(draft: Draft, node: string): NodeRecord {
-  const bytes = draft.get(keyOf(draft, node))
-  return bytes === undefined ? { ...NOBODY } : decodeNode(bytes)
+function readNode(txn: Draft, node: string): NodeRecord {
+  const bytes = txn.get(keyOf(txn, node))
+  return bytes === undefined ? { ...EMPTY_RECORD } : decodeNode(bytes)
 }
 
-export function writeNode(draft: Draft, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
-  draft.put(keyOf(draft, node), encodeNode(record))
+export function writeNode(txn: Draft, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
+  txn.put(keyOf(txn, node), encodeNode(record))
   const { present, fenced, owesRoutes } = record
-  draft.effects.push({ type: 'node', node, present, fenced, owesRoutes, isFence, sessions })
+  txn.effects.push({ type: 'node', node, present, fenced, owesRoutes, isFence, sessions })
 }
 
 const SWEEPS = 1

@@ -1,4 +1,4 @@
-/** Which member of a shared group gets an entry: see `group.ts`. */
+/** Assigns the entries of a shared group's queue to its members: see `group.ts`. */
 
 import {
   ASSIGN_MAX,
@@ -18,48 +18,48 @@ import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { Box, Draft } from './transaction.ts'
 
 /** Called after an insert. */
-export function assign(draft: Draft, box: Box, tally: Tally): void {
+export function assign(txn: Draft, box: Box, tally: Tally): void {
   const group = box.group.get()
   const online = group === null ? [] : onlineMembers(group)
   if (group === null || online.length === 0) return
   const opened = { box, tally, group }
   box.group.set(group)
-  if (isOrdered(opened)) place(draft, opened, online)
-  else assignAny(draft, opened, online)
+  if (isOrdered(opened)) place(txn, opened, online)
+  else assignAny(txn, opened, online)
 }
 
-/** Gives entries to members while there are both, in the order of the queue: first those that came back. */
-export function assignAll(draft: Draft, opened: Opened): void {
+/** Assigns entries in queue order, starting with returned ones, until entries or credit run out. */
+export function assignAll(txn: Draft, opened: Opened): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
-  if (!isOrdered(opened)) return assignAny(draft, opened, online)
-  serveLines(draft, opened, online)
-  place(draft, opened, online)
+  if (!isOrdered(opened)) return assignAny(txn, opened, online)
+  serveLines(txn, opened, online)
+  place(txn, opened, online)
 }
 
-/** Each entry to anybody: round robin over those that have room. */
-function assignAny(draft: Draft, opened: Opened, online: readonly GroupMember[]): void {
+/** Unordered groups: assigns entries round robin to the members that have credit. */
+function assignAny(txn: Draft, opened: Opened, online: readonly GroupMember[]): void {
   const { box, tally, group } = opened
   if (online.every((member) => roomOf(opened, member, online.length) <= 0)) return
   let left = ASSIGN_MAX
-  const returned = group.returned === 0 ? [] : returnedEntries(draft, opened)
+  const returned = group.returned === 0 ? [] : returnedEntries(txn, opened)
   for (const { key } of returned) {
     const member = choose(opened, online)
     if (member === null) return
-    draft.delete(key)
+    txn.delete(key)
     group.returned--
-    if (give(draft, opened, member, sequenceOf(key))) left--
+    if (give(txn, opened, member, sequenceOf(key))) left--
   }
-  // There may be more of them.
+  // Returned entries that remain must be assigned before any new ones.
   if (group.returned > 0) return
   while (left > 0 && tally.window < tally.tail) {
     const sequence = tally.window + 1
-    const isThere = sequence > tally.droppedTo && draft.entry(box, tally.incarnation, sequence) !== undefined
+    const isThere = sequence > tally.droppedTo && txn.entry(box, tally.incarnation, sequence) !== undefined
     const member = isThere ? choose(opened, online) : null
     if (isThere && member === null) return
     tally.window = sequence
     if (member === null) continue
-    give(draft, opened, member, sequence)
+    give(txn, opened, member, sequence)
     left--
   }
 }
@@ -79,15 +79,15 @@ function isOrdered({ box }: Opened): boolean {
   return isOrderedGroup(box.key)
 }
 
-/** Entries whose delivery has not begun go back to the group. */
-export function giveBack(draft: Draft, opened: Opened, member: GroupMember): void {
+/** Returns a member's entries to the group, except QoS 2 entries whose delivery has begun. */
+export function giveBack(txn: Draft, opened: Opened, member: GroupMember): void {
   const ordered = isOrdered(opened)
-  for (const { key, sequence, packetId } of assignedTo(draft, opened, member)) {
+  for (const { key, sequence, packetId } of assignedTo(txn, opened, member)) {
     if (packetId > 0) continue
-    draft.delete(key)
+    txn.delete(key)
     member.assigned--
-    const value = draft.entry(opened.box, opened.tally.incarnation, sequence)
-    if (value !== undefined) putReturned(draft, opened, sequence, ordered ? publisherIn(value) : '')
+    const value = txn.entry(opened.box, opened.tally.incarnation, sequence)
+    if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')
   }
-  dissolveLine(draft, opened, member)
+  dissolveLine(txn, opened, member)
 }

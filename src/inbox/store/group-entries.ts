@@ -1,4 +1,4 @@
-/** Entries of a shared group's queue, and the members that have them: see `group.ts`. */
+/** Tracks which member holds each entry of a shared group's queue: see `group.ts`. */
 import type { FeedEntry } from '../contract.ts'
 import type { Group, GroupMember } from './group-record.ts'
 import { removeEntry } from './queue-entries.ts'
@@ -8,7 +8,7 @@ import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf
 import type { Box, Draft } from './transaction.ts'
 import { Reading } from './wire.ts'
 
-/** Entries that one command assigns: bounds an entry of the log. The next trim goes on. */
+/** Maximum entries that one command assigns, which bounds the work per log entry. The next trim continues. */
 export const ASSIGN_MAX = 1_024
 
 const NOTHING: Uint8Array = Buffer.alloc(0)
@@ -24,9 +24,9 @@ export function onlineMembers({ members }: Group): GroupMember[] {
 }
 
 /**
- * Entries that a member may be given now. It has its part of the queue at most, by number and by bytes: where it acknowledges
- * nothing, the others go on with the rest.
- * @param online members that are there
+ * Returns how many more entries a member may be assigned. A member holds at most its share of the queue, by count and
+ * by bytes, so one that stops acknowledging cannot block the others.
+ * @param online the number of connected members
  */
 export function roomOf({ tally }: Opened, { credit, assigned }: GroupMember, online: number): number {
   const { messages, bytes, limits } = tally
@@ -34,13 +34,13 @@ export function roomOf({ tally }: Opened, { credit, assigned }: GroupMember, onl
   return Math.min(credit, Math.max(1, Math.floor(fitting / (online + 1)))) - assigned
 }
 
-export function give(draft: Draft, opened: Opened, member: GroupMember, sequence: number): boolean {
+export function give(txn: Draft, opened: Opened, member: GroupMember, sequence: number): boolean {
   const { box, tally } = opened
-  const value = draft.entry(box, tally.incarnation, sequence)
+  const value = txn.entry(box, tally.incarnation, sequence)
   if (value === undefined) return false
-  draft.put(assignedKey(opened, member, sequence), NOTHING)
+  txn.put(assignedKey(opened, member, sequence), NOTHING)
   member.assigned++
-  draft.effects.push({
+  txn.effects.push({
     type: 'assigned',
     name: box.name,
     member: member.inbox,
@@ -50,7 +50,7 @@ export function give(draft: Draft, opened: Opened, member: GroupMember, sequence
   return true
 }
 
-/** As the member's subscription asks for it. */
+/** Applies the member's subscription options to the entry. */
 export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'options'>): FeedEntry {
   if (entry.released) return entry
   entry.qos = entry.qos < options.qos ? entry.qos : options.qos
@@ -62,14 +62,14 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
 export interface Assigned {
   key: Uint8Array
   sequence: number
-  /** 0 = delivery has not begun. */
+  /** 0 if QoS 2 delivery has not begun. */
   packetId: number
 }
 
-export function assignedTo(draft: Draft, opened: Opened, member: GroupMember): Assigned[] {
+export function assignedTo(txn: Draft, opened: Opened, member: GroupMember): Assigned[] {
   if (member.assigned === 0) return []
   const prefix = assignedStart(opened, member)
-  return draft.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
+  return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
     key,
     sequence: sequenceOf(key),
     packetId: value.length === 0 ? 0 : new Reading(value).varint(),
@@ -89,36 +89,36 @@ export function assignedKey(opened: Opened, member: GroupMember, sequence: numbe
   return sequenceKey(assignedStart(opened, member), sequence)
 }
 
-/** How many of what came back wait for nobody in particular. */
+/** Returns the number of returned entries that are not in any member's backlog. */
 export function looseIn({ returned, members }: Group): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
 }
 
 export function returnedEntries(
-  draft: Draft,
+  txn: Draft,
   { box, tally }: Opened,
   limit = ASSIGN_MAX,
 ): { key: Uint8Array; value: Uint8Array }[] {
   const prefix = partStart(box.key, tally.incarnation, PART_RETURNED)
-  return draft.scan({ start: sequenceKey(prefix, box.returnedFrom), end: after(prefix) }, limit)
+  return txn.scan({ start: sequenceKey(prefix, box.returnedFrom), end: after(prefix) }, limit)
 }
 
-/** The queue is full: the first one of those that came back gives way. False where there is none. */
-export function dropReturned(draft: Draft, opened: Opened): boolean {
+/** Drops the oldest returned entry from a full queue. Returns false if there is none. */
+export function dropReturned(txn: Draft, opened: Opened): boolean {
   const { box, tally, group } = opened
-  const [first] = looseIn(group) === 0 ? [] : returnedEntries(draft, opened, 1)
+  const [first] = looseIn(group) === 0 ? [] : returnedEntries(txn, opened, 1)
   if (first === undefined) return false
-  draft.delete(first.key)
+  txn.delete(first.key)
   group.returned--
   box.group.set(group)
   const sequence = sequenceOf(first.key)
   box.returnedFrom = sequence + 1
-  return removeEntry(draft, box, tally, sequence)
+  return removeEntry(txn, box, tally, sequence)
 }
 
-export function putReturned(draft: Draft, opened: Opened, sequence: number, publisher: string): void {
+export function putReturned(txn: Draft, opened: Opened, sequence: number, publisher: string): void {
   const prefix = partStart(opened.box.key, opened.tally.incarnation, PART_RETURNED)
-  draft.put(sequenceKey(prefix, sequence), Buffer.from(publisher))
+  txn.put(sequenceKey(prefix, sequence), Buffer.from(publisher))
   opened.box.returnedFrom = Math.min(opened.box.returnedFrom, sequence)
   opened.group.returned++
 }

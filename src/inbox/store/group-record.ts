@@ -2,37 +2,41 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
 import { Writer } from './wire.ts'
 
-/** A shared group's members. The entries above its tally's `window` are assigned to nobody yet. */
+/**
+ * The stored membership of a shared group. Entries above the `window` of its queue state have not been assigned yet.
+ */
 export interface Group {
   members: GroupMember[]
-  /** Index of the member whose turn is next. */
+  /** Index of the next member in round-robin order. */
   turn: number
-  /** Entries at or below the window that are assigned to nobody: given back, or waiting for their one member in its line. */
+  /** Number of unassigned entries at or below the window: those that were returned, and those in a member's backlog. */
   returned: number
 }
 
 export interface GroupMember {
   /** Client id. */
   inbox: string
-  /** Of the member's session. */
+  /** Incarnation of the member's session. */
   incarnation: number
-  /** Its subscription's: the granted QoS counts at delivery [MQTT-4.8.2-3]. */
+  /** The member's subscription options. The granted QoS is applied at delivery [MQTT-4.8.2-3]. */
   options: SubscriptionOptions
-  /** Of the open feed; empty while the member is away. */
+  /** The connection whose feed is open, or empty while the member is offline. */
   connection: string
-  /** Of the owner that opened it last: see `Session`. */
+  /** Attachment number of the connection that last opened the feed: see `Session`. */
   attachment: number
   /** Node that holds the connection. */
   node: string
   /** See {@link Session}. */
   nodeIncarnation: number
   credit: number
-  /** Entries it has and has not acknowledged. */
+  /** Number of entries assigned to the member and not yet acknowledged. */
   assigned: number
-  /** In an ordered group: entries of its publishers that it has no room for, and the lowest sequence that may be among them. */
+  /** Ordered groups only: the length of the member's backlog, and a lower bound of the sequences in it. */
   waiting: number
   waitsFrom: number
-  /** The sequence that all of them are below, where a batch has taken the last ones away; kept no longer. */
+  /**
+   * Exclusive upper bound of the backlog's sequences, set after a batch has dropped its last entries. Not persisted.
+   */
   waitsBefore?: number | undefined
 }
 
@@ -64,27 +68,27 @@ export function encodeGroup(group: Group): Buffer {
 }
 
 export function decodeGroup(bytes: Uint8Array): Group {
-  const reading = open(bytes)
-  const group: Group = { turn: reading.varint(), returned: reading.varint(), members: [] }
-  for (let left = reading.varint(); left > 0; left--) {
+  const reader = open(bytes)
+  const group: Group = { turn: reader.varint(), returned: reader.varint(), members: [] }
+  for (let left = reader.varint(); left > 0; left--) {
     group.members.push({
-      inbox: reading.text(),
-      incarnation: reading.varint(),
-      options: decodeSubscription('', reading.bytes()).options,
-      connection: reading.text(),
-      attachment: reading.varint(),
-      node: reading.text(),
-      credit: reading.varint(),
-      assigned: reading.varint(),
+      inbox: reader.text(),
+      incarnation: reader.varint(),
+      options: decodeSubscription('', reader.bytes()).options,
+      connection: reader.text(),
+      attachment: reader.varint(),
+      node: reader.text(),
+      credit: reader.varint(),
+      assigned: reader.varint(),
       ...{ nodeIncarnation: 0, waiting: 0, waitsFrom: 0 },
     })
   }
-  // Earlier versions did not know them. What waits counts as given back, then.
-  if (reading.left > 0) for (const member of group.members) member.nodeIncarnation = reading.varint()
-  if (reading.left > 0) {
+  // Earlier releases did not store these fields. Without them, entries in a backlog count as returned.
+  if (reader.left > 0) for (const member of group.members) member.nodeIncarnation = reader.varint()
+  if (reader.left > 0) {
     for (const member of group.members) {
-      member.waiting = reading.varint()
-      member.waitsFrom = reading.varint()
+      member.waiting = reader.varint()
+      member.waitsFrom = reader.varint()
     }
   }
   return group

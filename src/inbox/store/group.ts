@@ -1,15 +1,16 @@
 /**
- * Shared groups with persistent members: a queue whose entries are assigned to members, in the log.
+ * Shared groups with persistent members. A group has one queue, and the state machine assigns its entries to members.
  *
- * An entry belongs to the group until it is assigned to a member whose feed is open and has credit; it goes back when
- * that feed closes, unless delivery of a QoS 2 message had begun: that waits for the same member [MQTT-4.8.2-4] and is
- * given to nobody else [MQTT-4.8.2-5]. In an ordered group it belongs to its publisher's member, also while that one has no
- * room: see `group-ordered.ts`. The tally's `window` is the last sequence looked at: what is above it was never
- * assigned and may be dropped at the limit.
+ * An entry is assigned to a member whose feed is open and has credit. It returns to the group when that feed closes,
+ * unless its QoS 2 delivery has begun: it then waits for the same member [MQTT-4.8.2-4] and goes to no other
+ * [MQTT-4.8.2-5]. In an ordered group, an entry is reserved for its publisher's member even while that member has no
+ * credit: see `group-ordered.ts`. The queue's `window` is the last sequence considered for assignment. Entries above it
+ * were never assigned and may be dropped when the queue is full.
  *
- * A client with a clean session is a *transient* member: it is added when its feed opens, and removed when its feed closes or its
- * node is fenced. It never creates a queue, and keeps one alive only until it is empty. Nodes open such feeds only when the gate
- * `transient-members` is open, so replicas of earlier releases never apply these commands.
+ * A client with a clean session is a *transient* member: it is added when its feed opens, and removed when its feed
+ * closes or its node is fenced. It never creates a queue, and keeps one alive only until it is empty. Nodes open such
+ * feeds only when the feature gate `transient-members` is open, so replicas of earlier releases never apply these
+ * commands.
  */
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
@@ -26,15 +27,15 @@ import { nextIncarnation } from './timers.ts'
 import type { Draft } from './transaction.ts'
 import { Writer } from './wire.ts'
 
-const AWAY = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
+const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
 /** Maximum transient members of one queue. All members are in one record, which every batch rewrites. */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /** Entries reach the feed of a transient member unchanged, and the feed applies the subscription's options. */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
-export function join(draft: Draft, command: JoinCommand): Response {
-  const box = draft.box(command.key)
+export function join(txn: Draft, command: JoinCommand): Response {
+  const box = txn.box(command.key)
   const { filtersMax: membersMax } = command.limits
   const members = box.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
   if (membersMax > 0 && members.length >= membersMax && !members.some(({ inbox }) => inbox === command.member)) {
@@ -42,14 +43,14 @@ export function join(draft: Draft, command: JoinCommand): Response {
   }
   const limits = toTallyLimits(command.limits)
   const known = box.tally.get()
-  const tally = known === null ? newTally(nextIncarnation(draft), limits) : { ...known, limits }
+  const tally = known === null ? newTally(nextIncarnation(txn), limits) : { ...known, limits }
   box.tally.set(tally)
   const group = box.group.get() ?? { members: [], turn: 0, returned: 0 }
   const { member: inbox, incarnation, options } = command
   const member = group.members.find((each) => each.inbox === inbox)
   if (member === undefined) {
-    group.members.push({ inbox, incarnation, options, connection: '', attachment: 0, ...AWAY })
-    draft.count.members++
+    group.members.push({ inbox, incarnation, options, connection: '', attachment: 0, ...OFFLINE })
+    txn.count.members++
   } else if (member.incarnation <= incarnation) {
     if (member.incarnation < incarnation) member.attachment = 0
     member.incarnation = incarnation
@@ -59,8 +60,8 @@ export function join(draft: Draft, command: JoinCommand): Response {
   return { type: 'joined', incarnation: tally.incarnation, created: known === null }
 }
 
-export function leave(draft: Draft, command: Extract<Command, { type: 'leave' }>): Response {
-  const opened = open(draft, command.key)
+export function leave(txn: Draft, command: Extract<Command, { type: 'leave' }>): Response {
+  const opened = open(txn, command.key)
   const at = opened?.group.members.findIndex(({ inbox }) => inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
   const member = opened.group.members[at]!
@@ -68,114 +69,117 @@ export function leave(draft: Draft, command: Extract<Command, { type: 'leave' }>
   if (command.incarnation !== null && member.incarnation > command.incarnation) {
     return { type: 'left', endedIncarnation: null }
   }
-  draft.count.members--
-  return { type: 'left', endedIncarnation: removeMember(draft, opened, member) }
+  txn.count.members--
+  return { type: 'left', endedIncarnation: removeMember(txn, opened, member) }
 }
 
 /** Returns the incarnation of the group if it ends with this member, else null. */
-function removeMember(draft: Draft, opened: Opened, member: GroupMember): number | null {
-  giveBack(draft, opened, member)
-  for (const { sequence } of assignedTo(draft, opened, member)) endEntry(draft, opened, member, sequence)
+function removeMember(txn: Draft, opened: Opened, member: GroupMember): number | null {
+  giveBack(txn, opened, member)
+  for (const { sequence } of assignedTo(txn, opened, member)) endEntry(txn, opened, member, sequence)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
-  return assignOrEnd(draft, opened)
+  return assignOrEnd(txn, opened)
 }
 
 /** Returns the incarnation of the group if no member needs its queue any more, else null. */
-function assignOrEnd(draft: Draft, opened: Opened): number | null {
+function assignOrEnd(txn: Draft, opened: Opened): number | null {
   const { members } = opened.group
   if (members.length === 0 || (opened.tally.messages === 0 && members.every(isTransientMember))) {
-    return endGroup(draft, opened)
+    return endGroup(txn, opened)
   }
-  assignAll(draft, opened)
+  assignAll(txn, opened)
   return null
 }
 
-function endGroup(draft: Draft, { box, tally }: Opened): number {
+function endGroup(txn: Draft, { box, tally }: Opened): number {
   const bounds = partsBounds(box.key, tally.incarnation)
-  if (tally.tail + tally.publishers > 0) draft.deleteRange(bounds.start, bounds.end)
-  draft.count.messages -= tally.messages
-  draft.count.bytes -= tally.bytes
+  if (tally.tail + tally.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
+  txn.count.messages -= tally.messages
+  txn.count.bytes -= tally.bytes
   const { messages: count } = tally
-  if (count > 0) draft.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
+  if (count > 0) txn.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
   box.tally.set(null)
   box.group.set(null)
   return tally.incarnation
 }
 
-/** A member's feed opens, maybe again: it gets all that it has, and its share from then on. */
-export function openMember(draft: Draft, command: MemberOpenCommand): Response {
-  if (!admit(draft, command.node, command.nodeIncarnation)) return 'conflict'
-  const opened = open(draft, command.key)
+/**
+ * Opens or reopens a member's feed. Returns the entries that are already assigned to the member, and starts assigning
+ * new ones.
+ */
+export function openMember(txn: Draft, command: MemberOpenCommand): Response {
+  if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
+  const opened = open(txn, command.key)
   let member = opened?.group.members.find(({ inbox }) => inbox === command.member)
   if (opened !== null && member === undefined && isTransientMember({ inbox: command.member })) {
     const { members } = opened.group
     if (members.filter(isTransientMember).length >= TRANSIENT_MEMBERS_MAX) return 'quota'
-    member = { inbox: command.member, incarnation: 0, options: UNCHANGED, connection: '', attachment: 0, ...AWAY }
+    member = { inbox: command.member, incarnation: 0, options: UNCHANGED, connection: '', attachment: 0, ...OFFLINE }
     members.push(member)
   }
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
-  const wasAway = member.connection === ''
-  if (member.connection !== command.connection) giveBack(draft, opened, member)
+  const wasOffline = member.connection === ''
+  if (member.connection !== command.connection) giveBack(txn, opened, member)
   member.connection = command.connection
   member.attachment = command.attachment
   member.node = command.node
   member.nodeIncarnation = command.nodeIncarnation
   member.credit = command.credit
-  if (wasAway) moveLines(draft, opened, onlineMembers(opened.group), member)
-  const owed = assignedTo(draft, opened, member).map((each) => owedEntry(draft, opened, member, each))
-  assignAll(draft, opened)
+  if (wasOffline) moveLines(txn, opened, onlineMembers(opened.group), member)
+  const owed = assignedTo(txn, opened, member).map((each) => owedEntry(txn, opened, member, each))
+  assignAll(txn, opened)
   return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
 }
 
-export function closeMember(draft: Draft, command: Extract<Command, { type: 'member-close' }>): Response {
-  const found = findMember(draft, command)
+export function closeMember(txn: Draft, command: Extract<Command, { type: 'member-close' }>): Response {
+  const found = findMember(txn, command)
   if (found === null) return 'none'
-  if (isTransientMember(found.member)) return closeTransient(draft, found.opened, found.member)
-  giveBack(draft, found.opened, found.member)
+  if (isTransientMember(found.member)) return closeTransient(txn, found.opened, found.member)
+  giveBack(txn, found.opened, found.member)
   found.member.connection = ''
-  assignAll(draft, found.opened)
+  assignAll(txn, found.opened)
   return 'done'
 }
 
 /** QoS 2 entries that are bound to a packet id of this member go to no other member [MQTT-4.8.2-5]. */
-function closeTransient(draft: Draft, opened: Opened, member: GroupMember): Response {
+function closeTransient(txn: Draft, opened: Opened, member: GroupMember): Response {
   const { box, tally } = opened
-  const { length: count } = assignedTo(draft, opened, member).filter(({ packetId, sequence }) => {
-    const value = packetId === 0 ? undefined : draft.entry(box, tally.incarnation, sequence)
+  const { length: count } = assignedTo(txn, opened, member).filter(({ packetId, sequence }) => {
+    const value = packetId === 0 ? undefined : txn.entry(box, tally.incarnation, sequence)
     return value !== undefined && !isReleased(value)
   })
-  if (count > 0) draft.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
-  return doneOrEnded(removeMember(draft, opened, member))
+  if (count > 0) txn.effects.push({ type: 'dropped', key: box.key, reason: 'session-ended', count })
+  return doneOrEnded(removeMember(txn, opened, member))
 }
 
 function doneOrEnded(endedIncarnation: number | null): Response {
   return endedIncarnation === null ? 'done' : { type: 'left', endedIncarnation }
 }
 
-export function trimMember(draft: Draft, command: MemberTrimCommand): Response {
-  const found = findMember(draft, command)
+export function trimMember(txn: Draft, command: MemberTrimCommand): Response {
+  const found = findMember(txn, command)
   if (found === null) return 'conflict'
-  for (const sequence of command.sequences) endEntry(draft, found.opened, found.member, sequence)
-  return doneOrEnded(assignOrEnd(draft, found.opened))
+  for (const sequence of command.sequences) endEntry(txn, found.opened, found.member, sequence)
+  return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 
-/** Binds an entry to a packet id before it is sent, or says that PUBREC came. */
-export function bind(draft: Draft, command: Extract<Command, { type: 'member-bind' }>): Response {
-  const found = findMember(draft, command)
+/** Binds an entry to a packet id before it is sent, or records its PUBREC. */
+export function bind(txn: Draft, command: Extract<Command, { type: 'member-bind' }>): Response {
+  const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const { opened, member } = found
   const key = assignedKey(opened, member, command.sequence)
-  if (draft.get(key) === undefined) return 'none'
+  if (txn.get(key) === undefined) return 'none'
   const writer = new Writer(16)
   writer.varint(command.packetId)
-  draft.put(key, writer.finish())
-  if (command.released) releaseEntry(draft, opened.box, opened.tally, command.sequence)
+  txn.put(key, writer.finish())
+  if (command.released) releaseEntry(txn, opened.box, opened.tally, command.sequence)
   return 'done'
 }
 
-function open(draft: Draft, key: Uint8Array): Opened | null {
-  const box = draft.box(key)
+function open(txn: Draft, key: Uint8Array): Opened | null {
+  const box = txn.box(key)
   const tally = box.tally.get()
   const group = box.group.get()
   if (tally === null || group === null) return null
@@ -184,24 +188,24 @@ function open(draft: Draft, key: Uint8Array): Opened | null {
   return { box, tally, group }
 }
 
-function findMember(draft: Draft, command: Member): { opened: Opened; member: GroupMember } | null {
-  const opened = open(draft, command.key)
+function findMember(txn: Draft, command: Member): { opened: Opened; member: GroupMember } | null {
+  const opened = open(txn, command.key)
   const member = opened?.group.members.find(({ inbox }) => inbox === command.member)
   if (opened === null || member === undefined || member.connection !== command.connection) return null
   return { opened, member }
 }
 
-function owedEntry(draft: Draft, opened: Opened, member: GroupMember, each: Assigned): FeedEntry | null {
-  const value = draft.entry(opened.box, opened.tally.incarnation, each.sequence)
+function owedEntry(txn: Draft, opened: Opened, member: GroupMember, each: Assigned): FeedEntry | null {
+  const value = txn.entry(opened.box, opened.tally.incarnation, each.sequence)
   if (value === undefined) return null
   return forMember(decodeEntry(each.sequence, each.packetId, each.packetId > 0, value), member)
 }
 
-/** Acknowledged to the end. Nothing where it is not the member's. */
-function endEntry(draft: Draft, opened: Opened, member: GroupMember, sequence: number): void {
+/** Deletes a fully acknowledged entry. Does nothing if the entry is not assigned to this member. */
+function endEntry(txn: Draft, opened: Opened, member: GroupMember, sequence: number): void {
   const key = assignedKey(opened, member, sequence)
-  if (draft.get(key) === undefined) return
-  draft.delete(key)
+  if (txn.get(key) === undefined) return
+  txn.delete(key)
   member.assigned--
-  removeEntry(draft, opened.box, opened.tally, sequence)
+  removeEntry(txn, opened.box, opened.tally, sequence)
 }

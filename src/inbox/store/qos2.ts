@@ -1,15 +1,18 @@
-/** QoS 2 publishes of a session's own client: a packet id is bound to a publish number until PUBREL. */
+/** Inbound QoS 2 state of a session: each packet id is bound to a publish number until PUBREL. */
 import type { Command, Response } from './command.ts'
 import type { Numbers } from './records.ts'
 import type { Draft } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
-/** A publish that failed keeps its number for so many later ones: its client sends again first what it has not heard of. */
+/**
+ * A rejected publish keeps its number for this many later publishes. That is enough, because a client resends
+ * unacknowledged messages first.
+ */
 const REFUSED_MAX = 256
 
-export function receive(draft: Draft, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
-  const box = draft.box(command.key)
-  const session = draft.owned(box, command)
+export function receive(txn: Draft, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
+  const box = txn.box(command.key)
+  const session = txn.owned(box, command)
   if (session === null) return 'conflict'
   const numbers = numbersOf(box, session.incarnation)
   const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
@@ -26,9 +29,9 @@ export function receive(draft: Draft, command: Extract<Command, { type: 'receive
   return { type: 'number', number, repeated, floor: floorOf(numbers) }
 }
 
-export function release(draft: Draft, command: Extract<Command, { type: 'release' }>): Response {
-  const box = draft.box(command.key)
-  if (draft.owned(box, command) === null) return 'conflict'
+export function release(txn: Draft, command: Extract<Command, { type: 'release' }>): Response {
+  const box = txn.box(command.key)
+  if (txn.owned(box, command) === null) return 'conflict'
   const numbers = box.numbers.get()
   const at = numbers?.received.findIndex(({ packetId }) => packetId === command.packetId) ?? -1
   if (numbers === null || at < 0) return 'none'
@@ -37,10 +40,13 @@ export function release(draft: Draft, command: Extract<Command, { type: 'release
   return 'done'
 }
 
-/** The packet id may stand for another message now, or for the same one, where the client does not hear of the failure. */
-export function refuse(draft: Draft, command: Extract<Command, { type: 'refuse' }>): Response {
-  const box = draft.box(command.key)
-  if (draft.owned(box, command) === null) return 'conflict'
+/**
+ * Marks a publish as rejected. The client may reuse the packet id for a new message, or resend the same one if it
+ * missed the rejection.
+ */
+export function refuse(txn: Draft, command: Extract<Command, { type: 'refuse' }>): Response {
+  const box = txn.box(command.key)
+  if (txn.owned(box, command) === null) return 'conflict'
   const numbers = box.numbers.get()
   const known = numbers?.received.find(({ packetId }) => packetId === command.packetId)
   if (numbers === null || known === undefined) return 'none'
@@ -49,7 +55,9 @@ export function refuse(draft: Draft, command: Extract<Command, { type: 'refuse' 
   return 'done'
 }
 
-/** No lower number comes again: those below are released, and their wills are out. */
+/**
+ * Returns the lowest publish number that may still be repeated. All lower ones were released or, for wills, published.
+ */
 function floorOf(numbers: Numbers): number {
   const received = numbers.received[0]?.number ?? numbers.next
   return Math.min(received, numbers.firing[0] ?? received)

@@ -1,4 +1,7 @@
-/** Reads: heads, pages of a queue, lists. Bounded answers that say where to go on. */
+/**
+ * Queries of an `inbox` range: session state, queue pages and listings. Each response is bounded and says where to
+ * continue.
+ */
 import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
@@ -104,7 +107,10 @@ function hasPendingWill(reader: Reader, key: Uint8Array): boolean {
   return numbers !== undefined && decodeNumbers(numbers).firing.length > 0
 }
 
-/** Queues may be far larger than memory. */
+/**
+ * Returns the key range that a query scans, so that it can be read from disk ahead of time. Queues may be far larger
+ * than memory.
+ */
 export function scanOf(request: Query): Scan | null {
   if (request.type !== 'entries') return null
   const { key, incarnation, from, to, limit, bytesMax } = request
@@ -133,19 +139,19 @@ function readEntries(request: Extract<Query, { type: 'entries' }>, reader: Reade
   return { type: 'entries', sequences, values, examined: to }
 }
 
-/** Looked at for one page, so that nobody waits for it for long: about 10 ms. */
-const LOOKED_AT_MAX = 2_000
+/** Maximum inboxes scanned for one page, which takes about 10 ms. */
+const SCANNED_MAX = 2_000
 
 function list(request: Extract<Query, { type: 'list' }>, reader: Reader, context: QueryContext): Answer {
   const { from, to, limit, detached = false } = request
   const end = earlierEnd(to, context.boundary.end)!
   const heads: InboxHead[] = []
   let last: Buffer | null = null
-  let lookedAt = 0
+  let scanned = 0
   const stopped = walk(reader, { start: laterStart(from, context.boundary.start), end }, (start, cursor) => {
-    if (heads.length >= limit || lookedAt++ >= LOOKED_AT_MAX) return false
+    if (heads.length >= limit || scanned++ >= SCANNED_MAX) return false
     last = start
-    // Mostly these two are its first keys, which the cursor has read already.
+    // The session and queue state are usually the inbox's first two keys, so read them from the cursor.
     const isAt = (kind: number) => cursor.key[start.length] === kind
     const session = isAt(KIND_SESSION) ? decodeSession(cursor.value) : readSession(reader, start)
     if (session !== null && sessionEndMs(session) > context.nowMs && !(detached && session.attached)) {

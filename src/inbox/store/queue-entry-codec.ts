@@ -1,9 +1,10 @@
 /**
- * A queue entry's value:
+ * Format of a queue entry's value:
  *
- *     flags u8 (QoS 2 bits | retain 4 | identifiers follow 8 | released 16 | standing 32) | [count varint | varint...] | message
+ * flags u8 (QoS 2 bits | retain 4 | identifiers follow 8 | released 16 | standing 32) | [count varint | varint...] |
+ * message
  *
- * Hot path: a message for many inboxes is encoded once a batch; targets that differ in nothing share the bytes
+ * Hot path: a message for many inboxes is encoded once per batch, and targets with the same flags share the bytes
  * (bench: `insert`, 1 message to 10,000 inboxes).
  */
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../base/message.ts'
@@ -15,7 +16,7 @@ const IDENTIFIERS = 8
 const RELEASED = 16
 const STANDING = 32
 
-/** PUBREC came: the payload is gone, PUBREL is owed. */
+/** The value of a QoS 2 entry after PUBREC: it has no payload, and only PUBREL remains to be sent. */
 export const RELEASED_VALUE: Uint8Array = Uint8Array.of(2 | RELEASED)
 
 const NO_IDS: readonly number[] = []
@@ -53,7 +54,7 @@ function encodeWithIds(message: Message, flags: number, ids: readonly number[]):
   return value
 }
 
-/** Remembers the last value of a batch. */
+/** Caches the last encoded entry, so that the targets of one message share its bytes. */
 export class EntryCache {
   #message: Message | null = null
   #flags = 0
@@ -69,7 +70,7 @@ export class EntryCache {
   }
 }
 
-/** The reverse. The payload is a view into `value`. */
+/** Decodes a queue entry. The payload is a view into `value`. */
 export function decodeEntry(sequence: number, packetId: number, dup: boolean, value: Uint8Array): FeedEntry {
   const flags = value[0]!
   if ((flags & RELEASED) !== 0) {
@@ -78,9 +79,9 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
   let ids = NO_IDS
   let at = 1
   if ((flags & IDENTIFIERS) !== 0) {
-    const reading = new Reading(value, 1)
-    ids = Array.from({ length: reading.varint() }, () => reading.varint())
-    at = value.length - reading.left
+    const reader = new Reading(value, 1)
+    ids = Array.from({ length: reader.varint() }, () => reader.varint())
+    at = value.length - reader.left
   }
   const message = readMessage(asBuffer(value), at, value.length)
   const qos = (flags & 3) as QoS
@@ -97,16 +98,16 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
   }
 }
 
-/** A QoS 0 message that goes past the queue. */
+/** Builds the entry of a QoS 0 message that bypasses the queue. */
 export function passingEntry(message: Message, { retain, subscriptionIds }: Omit<InsertTarget, 'inbox'>): FeedEntry {
   const place = { sequence: 0, packetId: 0, dup: false, released: false }
   return { ...place, qos: 0, message, retain, standing: false, subscriptionIds }
 }
 
-/** From 1 to 32,767, the same on every resume. */
+/** Derives the packet id (1 to 32,767) from the sequence, so that it is the same after every resume. */
 export function packetIdOf(sequence: number): number {
   return 1 + (sequence % 32_767)
 }
 
-/** Most sequences between the oldest and the newest one in flight, so that no two share an id. */
+/** Maximum distance between the oldest and the newest sequence in flight, so that no two share a packet id. */
 export const SEQUENCES_MAX = 32_766

@@ -4,39 +4,39 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../contract.ts'
 import { asBuffer, damaged, Reading, Writer } from './wire.ts'
 
-/** The values behind the keys of `schema.ts`. Each begins with its version. */
+/** Format version, the first byte of every value stored under the keys in `schema.ts`. */
 const VERSION = 1
 
 /** Session expiry interval that never ends [MQTT 5.0 3.1.2.11.2]. */
 export const NEVER_SECONDS = 0xffffffff
 
-/** In place of an owner's connection: who acts on a session while nobody is attached to it. */
+/** Used in place of a connection id by commands that change an offline session. */
 export const NO_CONNECTION = ''
 
-/** Who owns the session, and until when it lives. Changes with connections and subscriptions only. */
+/** A session's owner and expiry. This record changes only on attach, detach and subscription changes. */
 export interface Session {
   incarnation: number
-  /** The present owner, or the last one. */
+  /** The current owner's connection id, or the last one if the session is offline. */
   connection: string
   attached: boolean
-  /** Rises with each attach. */
+  /** Counts the attaches of the session. */
   attachment: number
-  /** What the owner's attach answered: repeated for a repeated attach. */
+  /** The Session Present result of the owner's attach, stored so that a retried attach gets the same result. */
   resumed: boolean
   node: string
-  /** Of the node, when it attached; 0 where it was not told. */
+  /** The node's incarnation at the time of the attach, or 0 if unknown. */
   nodeIncarnation: number
   user: string
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** Ms since 1970; 0 while attached. */
+  /** Unix time in ms, or 0 while attached. */
   detachedAtMs: number
   filters: number
   filtersMax: number
 }
 
-/** Ms since 1970 when a detached session ends; Infinity = not by time. */
+/** Returns the Unix time in ms at which the session expires, or Infinity if it is attached or never expires. */
 export function sessionEndMs(session: Session): number {
   if (session.attached || session.expirySeconds === NEVER_SECONDS) return Number.POSITIVE_INFINITY
   return session.detachedAtMs + session.expirySeconds * 1_000
@@ -62,53 +62,53 @@ export function encodeSession(session: Session): Buffer {
 }
 
 export function decodeSession(bytes: Uint8Array): Session {
-  const reading = open(bytes)
-  const flags = reading.u8()
+  const reader = open(bytes)
+  const flags = reader.u8()
   return {
-    incarnation: reading.varint(),
-    connection: reading.text(),
+    incarnation: reader.varint(),
+    connection: reader.text(),
     attached: (flags & 1) !== 0,
     resumed: (flags & 2) !== 0,
-    node: reading.text(),
-    user: reading.text(),
-    address: reading.text(),
-    protocol: reading.u8() as 3 | 4 | 5,
-    expirySeconds: reading.varint(),
-    detachedAtMs: reading.varint(),
-    filters: reading.varint(),
-    filtersMax: reading.varint(),
-    attachment: reading.varint(),
-    // Earlier versions did not know it.
-    nodeIncarnation: reading.left > 0 ? reading.varint() : 0,
+    node: reader.text(),
+    user: reader.text(),
+    address: reader.text(),
+    protocol: reader.u8() as 3 | 4 | 5,
+    expirySeconds: reader.varint(),
+    detachedAtMs: reader.varint(),
+    filters: reader.varint(),
+    filtersMax: reader.varint(),
+    attachment: reader.varint(),
+    // Earlier releases did not store this field.
+    nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
 }
 
 /**
- * Where the queue begins and ends. Read and written by every insert and trim, so it is small, of fixed size, and holds
- * all they need: they never read the session.
+ * The positions, counters and limits of a queue. Every insert and trim reads and writes this record, so it is small and
+ * has a fixed size. It contains everything that an insert needs, so inserts never read the session record.
  */
 export interface Tally {
   incarnation: number
   attached: boolean
   limits: TallyLimits
-  /** Lowest sequence that may be there: scans start here. */
+  /** Lower bound of the stored sequences. Scans start here. */
   head: number
-  /** Highest sequence given out; 0 = none yet. */
+  /** The highest sequence assigned so far, or 0 if none. */
   tail: number
   /**
-   * Highest sequence that the owner may push: it asks for more ahead of need. Up to here entries may be in flight, so
-   * they are never dropped; beyond, nothing was ever sent.
+   * The highest sequence that the owner may push. The owner extends it ahead of time. Entries up to here may be in
+   * flight and are never dropped, and entries above it have never been sent.
    */
   window: number
-  /** Every entry above `window` and up to here was dropped at the limit. */
+  /** All entries above `window` and up to this sequence were dropped because the queue was full. */
   droppedTo: number
-  /** Up to here an earlier connection may have sent: DUP. */
+  /** An earlier connection may have sent the entries up to this sequence, so they are resent with DUP. */
   sentUpTo: number
   messages: number
   bytes: number
-  /** Number of the owner's last trim: a repetition changes nothing. */
+  /** Number of the owner's last trim, used to ignore a repeated one. */
   trim: number
-  /** Publishers of whom dedup marks are kept. */
+  /** Number of publishers with deduplication marks. */
   publishers: number
 }
 
@@ -147,7 +147,10 @@ export function toTallyLimits(limits: InboxLimits): TallyLimits {
   }
 }
 
-/** A tally passes here twice for every insert: a view of its own is much faster than the reads and writes of a Buffer. */
+/**
+ * Scratch buffer for the queue state, which every insert decodes and encodes. A DataView is much faster than Buffer's
+ * methods.
+ */
 const tallyBytes = new Uint8Array(TALLY_BYTES)
 const tallyView = new DataView(tallyBytes.buffer)
 
@@ -172,7 +175,8 @@ export function encodeTally(tally: Tally): Uint8Array {
 }
 
 export function decodeTally(bytes: Uint8Array): Tally {
-  if (bytes.length !== TALLY_BYTES || bytes[0] !== VERSION) throw damaged(`a tally has version ${bytes[0]}`)
+  if (bytes.length !== TALLY_BYTES || bytes[0] !== VERSION)
+    throw damaged(`a queue state record has version ${bytes[0]}`)
   tallyBytes.set(bytes)
   const flags = tallyBytes[1]!
   return {
@@ -196,7 +200,7 @@ export function decodeTally(bytes: Uint8Array): Tally {
   }
 }
 
-/** A will that is committed. `dueMs` 0: its connection lives; else the time when it fires. */
+/** A stored will. `dueMs` is the time at which it is published, or 0 while its connection is open. */
 export interface StoredWill extends Will {
   dueMs: number
 }
@@ -211,27 +215,31 @@ export function encodeWill(will: StoredWill): Buffer {
 }
 
 export function decodeWill(bytes: Uint8Array): StoredWill {
-  const reading = open(bytes)
-  return { delaySeconds: reading.varint(), dueMs: reading.varint(), message: reading.message() }
+  const reader = open(bytes)
+  return { delaySeconds: reader.varint(), dueMs: reader.varint(), message: reader.message() }
 }
 
 export interface ReceivedId {
   packetId: number
   number: number
-  /** Of the message, where the client was told that it failed: it may not have heard that. */
+  /**
+   * The message's digest if the publish was rejected, else null. It identifies a resend by a client that missed the
+   * rejection.
+   */
   refused: number | null
 }
 
 /**
- * QoS 2 publishes of the session's own client. Numbers rise over all incarnations of a client id, because a new one
- * begins with its incarnation, which is a time: receivers can tell repetitions by number alone.
+ * The publish numbers of a client id, for its QoS 2 publishes and wills. They increase across all its sessions, because
+ * a new session starts numbering at its incarnation, which is a timestamp. Receivers can therefore detect duplicates by
+ * number alone.
  */
 export interface Numbers {
-  /** The next one. */
+  /** The next publish number to assign. */
   next: number
-  /** Packet ids not released, by rising number. */
+  /** Packet ids that still await PUBREL, in ascending order of publish number. */
   received: ReceivedId[]
-  /** Numbers of wills on their way out, rising. */
+  /** Publish numbers of the wills that are being published, in ascending order. */
   firing: number[]
 }
 
@@ -255,24 +263,24 @@ export function encodeNumbers(numbers: Numbers): Buffer {
 }
 
 export function decodeNumbers(bytes: Uint8Array): Numbers {
-  const reading = open(bytes)
-  const numbers: Numbers = { next: reading.varint(), received: [], firing: [] }
-  for (let left = reading.varint(); left > 0; left--) {
-    const packetId = reading.varint()
-    numbers.received.push({ packetId, number: numbers.next - reading.varint(), refused: null })
+  const reader = open(bytes)
+  const numbers: Numbers = { next: reader.varint(), received: [], firing: [] }
+  for (let left = reader.varint(); left > 0; left--) {
+    const packetId = reader.varint()
+    numbers.received.push({ packetId, number: numbers.next - reader.varint(), refused: null })
   }
-  for (let left = reading.varint(); left > 0; left--) numbers.firing.push(numbers.next - reading.varint())
-  while (reading.left > 0) numbers.received[reading.varint()]!.refused = reading.varint()
+  for (let left = reader.varint(); left > 0; left--) numbers.firing.push(numbers.next - reader.varint())
+  while (reader.left > 0) numbers.received[reader.varint()]!.refused = reader.varint()
   return numbers
 }
 
-/** What an inbox keeps of one publisher's numbered publishes. */
+/** The publish numbers that an inbox has seen from one publisher, for deduplication. */
 export interface Marks {
-  /** Lower numbers never come again. */
+  /** Numbers below this one count as seen. */
   floor: number
-  /** Time of the last one, ms since 1970. */
+  /** Unix time in ms of the publisher's last message. */
   lastMs: number
-  /** Numbers seen, rising, none below the floor. */
+  /** The seen numbers at or above the floor, in ascending order. */
   seen: number[]
 }
 
@@ -291,11 +299,11 @@ export function encodeMarks(marks: Marks): Buffer {
 }
 
 export function decodeMarks(bytes: Uint8Array): Marks {
-  const reading = open(bytes)
-  const marks: Marks = { floor: reading.varint(), lastMs: reading.varint(), seen: [] }
+  const reader = open(bytes)
+  const marks: Marks = { floor: reader.varint(), lastMs: reader.varint(), seen: [] }
   let last = marks.floor
-  for (let left = reading.varint(); left > 0; left--) {
-    last += reading.varint()
+  for (let left = reader.varint(); left > 0; left--) {
+    last += reader.varint()
     marks.seen.push(last)
   }
   return marks
@@ -311,7 +319,7 @@ export function encodeSubscription(options: SubscriptionOptions, pending: boolea
 
 export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubscription {
   const source = asBuffer(bytes)
-  if (source.length !== 6 || source[0] !== VERSION) throw damaged('a subscription is not one')
+  if (source.length !== 6 || source[0] !== VERSION) throw damaged('a subscription is malformed')
   const flags = source[1]!
   return {
     filter,
@@ -326,8 +334,8 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
 }
 
 export function open(bytes: Uint8Array): Reading {
-  const reading = new Reading(bytes.length === 0 ? NO_BYTES : bytes)
-  const version = reading.u8()
+  const reader = new Reading(bytes.length === 0 ? NO_BYTES : bytes)
+  const version = reader.u8()
   if (version !== VERSION) throw damaged(`it has version ${version}`)
-  return reading
+  return reader
 }

@@ -1,7 +1,8 @@
 /**
- * Rendezvous hashing: each publisher has one member, and a member that comes or goes moves only its own share.
+ * Picks a publisher's member by rendezvous hashing, so a member that joins or leaves moves only its own share of the
+ * publishers.
  * Source: Thaler and Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
- * @param members at least one
+ * @param members must not be empty
  */
 export function rendezvous<Member extends { inbox: string }>(publisher: string, members: readonly Member[]): Member {
   let best = members[0]!
@@ -16,7 +17,7 @@ export function rendezvous<Member extends { inbox: string }>(publisher: string, 
   return best
 }
 
-/** FNV-1a over UTF-16 units, then the final mix of MurmurHash3, so that close names lie far apart. */
+/** FNV-1a over UTF-16 code units, followed by the MurmurHash3 finalizer so that similar names get unrelated hashes. */
 function hash(text: string, seed: number): number {
   let h = seed
   for (let i = 0; i < text.length; i++) h = Math.imul(h ^ text.charCodeAt(i), 0x01000193)

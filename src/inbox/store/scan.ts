@@ -3,8 +3,8 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { inboxEnd, ownEnd, startOf } from './schema.ts'
 
 /**
- * Goes from inbox to inbox by seeking: what is in their queues is not read. Returns the inbox at which `visit` gave
- * false, null after the last. The cursor stands on the inbox's first key, and may be moved.
+ * Visits each inbox in `bounds`, seeking past its queue. Returns the inbox at which `visit` returned false, or null at
+ * the end. `visit` receives the cursor at the inbox's first key and may move it.
  */
 export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer, cursor: Cursor) => boolean): Buffer | null {
   const cursor = reader.cursor(bounds)
@@ -12,7 +12,7 @@ export function walk(reader: Reader, bounds: Bounds, visit: (start: Buffer, curs
     for (let found = cursor.next(); found; ) {
       const start = startOf(cursor.key)
       if (start === null) {
-        found = cursor.seek(ownEnd(undefined)) // the first range's own records
+        found = cursor.seek(ownEnd(undefined)) // skip the first range's metadata
         continue
       }
       const own = Buffer.from(start)

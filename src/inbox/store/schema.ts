@@ -3,28 +3,27 @@ import type { GroupKey, InboxKey } from '../contract.ts'
 import { asBuffer, damaged } from './wire.ts'
 
 /**
- * How sessions lie in the `inbox` family. Text is UTF-8 and never holds U+0000, so that 0x00 ends a part:
+ * Key layout of the `inbox` column family. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:
  *
- *     tenant 0x00 inbox 0x00 | 0x01                            -> session      who owns it, until when it lives
- *                            | 0x02                            -> tally        where its queue begins and ends
- *                            | 0x03                            -> will         of the connection, or waiting for its time
- *                            | 0x04                            -> numbers      QoS 2 packet ids received, publish numbers
- *                            | 0x05                            -> group        members, for a shared group's inbox
- *                            | 0x06 number u64 BE              -> a will on its way out
+ *     tenant 0x00 inbox 0x00 | 0x01                            -> session      owner and expiry
+ *                            | 0x02                            -> queue state  head, tail, window, counters, limits
+ * | 0x03 -> will of the connection, or waiting for its delay
+ * | 0x04 -> numbers inbound QoS 2 packet ids, publish numbers
+ *                            | 0x05                            -> group        members, in a shared group's inbox
+ *                            | 0x06 number u64 BE              -> a will that is being published
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
- *                                                      | 0x03 publisher                   -> dedup marks
+ *                                                      | 0x03 publisher                   -> deduplication marks
  *                                                      | 0x04 member 0x00 sequence u64 BE -> entry assigned to a member
- *                                                      | 0x05 sequence u64 BE             -> publisher of an entry that a
- *                                                                                            member gave back
- *                                                      | 0x05 member 0x00 sequence u64 BE -> of one that waits for that member
+ * | 0x05 sequence u64 BE -> publisher of a returned entry
+ * | 0x05 member 0x00 sequence u64 BE -> publisher of a backlog entry
  *     start of the range     | 0x00 | 0x00                                                -> head of the time index
- *                            | 0x00 | 0x01 due ms u64 BE | what u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
- *                            | 0x00 | 0x02 node                                           -> what a node may have here
+ *                            | 0x00 | 0x01 due ms u64 BE | kind u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
+ *                            | 0x00 | 0x02 node                                           -> node record, for fencing
  *
- * All keys of an inbox begin alike, and a range begins with an inbox ({@link inboxStart}): a split never falls into one.
- * The time index stands before a range's first inbox, because it must lie in the range and be ordered by time: see
- * `timers.ts`. What is keyed by incarnation is dropped with it, in one range deletion, and never comes back.
+ * All keys of an inbox share a prefix, and ranges start at such a prefix ({@link inboxStart}), so a split never divides
+ * an inbox. The time index must lie inside its range and be sorted by time, so it precedes the range's first inbox: see
+ * `timers.ts`. Keys under an incarnation are removed with one range deletion when it ends, and are never written again.
  */
 export const KIND_INDEX = 0x00
 export const KIND_SESSION = 0x01
@@ -46,36 +45,36 @@ const TIMER_HEAD = 0x00
 const TIMER_ENTRY = 0x01
 const NODE = 0x02
 
-/** No key of this length or less is one of ours: the empty start of the first range. */
+/** Stands for the start key of the first range, which is empty. */
 const NO_BYTES = Buffer.alloc(0)
 
-/** The common start of all keys of an inbox; also where a range may be split. */
+/** Returns the common prefix of an inbox's keys, which is also a valid split key. */
 export function inboxStart(tenant: TenantId, inbox: InboxId): Buffer {
   return Buffer.from(`${tenant}\0${inbox}\0`)
 }
 
-/** The first key after all of the inbox that begins with `start`. */
+/** Returns the exclusive upper bound of the keys of the inbox with the prefix `start`. */
 export function inboxEnd(start: Uint8Array): Buffer {
   return withKind(start, KIND_END)
 }
 
-/** As a key of maps: one char for each byte. */
+/** Converts a key to a string with one character per byte, for use as a map key. */
 export function nameOf(start: Uint8Array): string {
   return asBuffer(start).toString('latin1')
 }
 
-/** Takes {@link inboxStart} apart. */
+/** The inverse of {@link inboxStart}. */
 export function parseStart(start: Uint8Array): InboxKey {
   const bytes = asBuffer(start)
   const cut = bytes.indexOf(0)
-  if (cut <= 0 || bytes.length < cut + 3 || bytes[bytes.length - 1] !== 0) throw damaged('a key names no inbox')
+  if (cut <= 0 || bytes.length < cut + 3 || bytes[bytes.length - 1] !== 0) throw damaged('a key contains no inbox')
   return {
     tenant: bytes.toString('utf8', 0, cut) as TenantId,
     inbox: bytes.toString('utf8', cut + 1, bytes.length - 1) as InboxId,
   }
 }
 
-/** The start of the inbox that a stored key belongs to; null for keys of the first range's time index. */
+/** Returns the inbox prefix of a stored key, or null for the first range's metadata keys. */
 export function startOf(key: Uint8Array): Buffer | null {
   const bytes = asBuffer(key)
   const cut = bytes.indexOf(0)
@@ -84,24 +83,24 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Where a range that is to begin near `key` begins: with an inbox, whether or not there is one. So its own records are told
- * from those of sessions.
+ * Returns a valid split key near `key`. It always has the form of an inbox prefix, even if that inbox does not exist,
+ * so that the new range's metadata keys cannot be mistaken for session keys.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
   return tenant ? Buffer.from(`${tenant}\0${inbox || GROUP_MARK}\0`, 'latin1') : null
 }
 
-/** Keys of a tenant's inboxes that begin with `prefix`, behind one of them. */
+/** Returns the key bounds of the tenant's inboxes whose names begin with `prefix` and sort after `after`. */
 export function pageBounds(tenant: TenantId, prefix: string, after: string | null): { start: Buffer; end: Buffer } {
   const first = Buffer.from(`${tenant}\0${prefix}`)
   const behind = after === null ? first : Buffer.from(`${tenant}\0${after}\x01`)
-  // No byte of UTF-8 is as high.
+  // 0xff never occurs in UTF-8, so it sorts after every name.
   const end = prefix === '' ? Buffer.from(`${tenant}\x01`) : Buffer.concat([first, Buffer.of(0xff)])
   return { start: Buffer.compare(first, behind) > 0 ? first : behind, end }
 }
 
-/** Key of a record of which an inbox has one. */
+/** Returns the key of a record that exists once per inbox. */
 export function withKind(start: Uint8Array, kind: number): Buffer {
   const key = Buffer.allocUnsafe(start.length + 1)
   key.set(start)
@@ -117,12 +116,12 @@ export function firingKey(start: Uint8Array, number: number): Buffer {
   return key
 }
 
-/** Everything that goes with an incarnation: [start, end). */
+/** Returns the bounds [start, end) of all keys that belong to one incarnation of an inbox. */
 export function partsBounds(start: Uint8Array, incarnation: number): { start: Buffer; end: Buffer } {
   return { start: incarnationStart(start, incarnation, 0), end: incarnationStart(start, incarnation + 1, 0) }
 }
 
-/** Start of all keys of one part, such as the queue. */
+/** Returns the key prefix of one part of an inbox, such as its queue. */
 export function partStart(start: Uint8Array, incarnation: number, part: number): Buffer {
   const key = incarnationStart(start, incarnation, 1)
   key[key.length - 1] = part
@@ -148,15 +147,17 @@ export function textOf(key: Uint8Array, partStart: Uint8Array): string {
   return asBuffer(key).toString('utf8', partStart.length)
 }
 
-/** Key after the last one that begins with `prefix`; prefixes of ours never end in 0xFF. */
+/**
+ * Returns the first key after all keys with `prefix`. The prefix must not end in 0xFF, and none in this schema does.
+ */
 export function after(prefix: Uint8Array): Buffer {
   const end = Buffer.from(prefix)
   end[end.length - 1]!++
   return end
 }
 
-function incarnationStart(start: Uint8Array, incarnation: number, room: number): Buffer {
-  const key = Buffer.allocUnsafe(start.length + 9 + room)
+function incarnationStart(start: Uint8Array, incarnation: number, extraBytes: number): Buffer {
+  const key = Buffer.allocUnsafe(start.length + 9 + extraBytes)
   key.set(start)
   key[start.length] = KIND_PARTS
   writeU64(key, incarnation, start.length + 1)
@@ -165,16 +166,19 @@ function incarnationStart(start: Uint8Array, incarnation: number, room: number):
 
 // --- the time index
 
-/** `expiry`: a session ends. `will`: its delay is over. `firing`: an announced will was not confirmed. */
+/**
+ * `expiry`: a session expires. `will`: a will's delay has elapsed. `firing`: a will's publication was not confirmed and
+ * is retried.
+ */
 export const TIMERS = ['expiry', 'will', 'firing'] as const
 export type TimerKind = (typeof TIMERS)[number]
 
 export interface Timer {
   dueMs: number
   kind: TimerKind
-  /** Publish number of a will that is being fired; else 0. */
+  /** The will's publish number for a `firing` timer, otherwise 0. */
   number: number
-  /** {@link inboxStart} of whom it is for. */
+  /** The {@link inboxStart} of the inbox that the timer belongs to. */
   start: Uint8Array
 }
 
@@ -203,18 +207,18 @@ export function readTimer(key: Uint8Array, timersStart: Uint8Array): Timer {
   const bytes = asBuffer(key)
   const at = timersStart.length
   const kind = TIMERS[bytes[at + 8] ?? 255]
-  if (kind === undefined) throw damaged('a key of the time index is not one')
+  if (kind === undefined) throw damaged('a time index key is malformed')
   return { dueMs: readU64(bytes, at), kind, number: readU64(bytes, at + 9), start: bytes.subarray(at + 17) }
 }
 
-/** The first key after a range's own records: its time index and its nodes. */
+/** Returns the first key after a range's metadata, which is its time index and its node records. */
 export function ownEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 
 // --- nodes
 
-/** Start of the records of all nodes: see `fencing.ts`. */
+/** Returns the key prefix of a range's node records: see `fencing.ts`. */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
 }
@@ -225,15 +229,15 @@ export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffe
 
 // --- groups
 
-/** Client ids may not begin with this: it marks the inboxes of shared groups. */
+/** Prefix of the inbox names of shared groups. Client ids must not begin with it. */
 export const GROUP_MARK = '\u0001'
 
-/** A group's own inbox. Group names hold no `/`. */
+/** Returns the name of a group's inbox. It is unambiguous because group names cannot contain `/`. */
 export function groupInbox(group: GroupKey): InboxId {
   return `${GROUP_MARK}${group.ordered ? 'o' : 's'}${group.group}/${group.filter}` as InboxId
 }
 
-/** Whose queue it is, for people: a client id, or a shared group as clients subscribe to it. */
+/** Returns the display name of an inbox: the client id, or the shared subscription as clients write it. */
 export function ownerNameOf(inbox: InboxId): string {
   return inbox.startsWith(GROUP_MARK) ? `${inbox[1] === 'o' ? '$oshare' : '$share'}/${inbox.slice(2)}` : inbox
 }
@@ -253,18 +257,18 @@ export function isTransientMember({ inbox }: { inbox: string }): boolean {
   return inbox.startsWith(GROUP_MARK)
 }
 
-/** @param start of any inbox */
+/** @param start an inbox's key prefix */
 export function isGroupStart(start: Uint8Array): boolean {
   return start[start.indexOf(0) + 1] === 1
 }
 
-/** @param start of any inbox */
+/** @param start an inbox's key prefix */
 export function isOrderedGroup(start: Uint8Array): boolean {
   const at = start.indexOf(0) + 1
   return start[at] === 1 && start[at + 1] === 0x6f // o
 }
 
-/** Numbers below 2^53 in eight bytes, so that they sort. */
+/** Writes an integer below 2^53 as eight big-endian bytes, so that keys sort numerically. */
 export function writeU64(target: Buffer, value: number, at: number): void {
   target.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at)
   target.writeUInt32BE(value % 0x1_0000_0000, at + 4)

@@ -1,4 +1,4 @@
-/** The life of a session: attach, detach, removal, expiry. */
+/** The session lifecycle: attach, detach, removal and expiry. */
 import type { InboxSubscription } from '../contract.ts'
 import type {
   AttachCommand,
@@ -16,81 +16,87 @@ import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { Box, Draft } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
-/** Assumed of an owner until its first trim tells what it needs. */
+/** The credit assumed for a new owner until its first trim requests a window. */
 const FIRST_CREDIT = 32
 
 /**
- * Most sequences ahead of the last one pushed that an owner with this credit asks for: a part of the queue's limit, so
- * that most of a full queue can give way.
+ * Returns how far beyond the last pushed sequence an owner with this credit extends its window. It is at most a quarter
+ * of the queue limit, so that most of a full queue can still be dropped.
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
 }
 
-export function attach(draft: Draft, command: AttachCommand): AttachedAnswer | 'fenced' | 'held' {
-  if (!admit(draft, command.node, command.nodeIncarnation)) return 'fenced'
-  const box = draft.box(command.key)
+export function attach(txn: Draft, command: AttachCommand): AttachedAnswer | 'fenced' | 'held' {
+  if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
+  const box = txn.box(command.key)
   const before = box.session.get()
-  if (before?.connection === command.connection) return answer(draft, box, before, null, null)
-  if (before?.attached && isElsewhere(draft, before, command)) {
-    // Its connection hears of it, where it still can.
-    claim(draft, box, before, command)
-    draft.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
+  if (before?.connection === command.connection) return attachResponse(txn, box, before, null, null)
+  if (before?.attached && isElsewhere(txn, before, command)) {
+    // Notify the current owner, so that it closes its connection if it is still reachable.
+    claim(txn, box, before, command)
+    txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
   }
   const previous = before?.attached ? { connection: before.connection, node: before.node } : null
   let ended: AttachedAnswer['ended'] = null
   let session: Session
-  if (before !== null && !isOver(before, command, draft.nowMs)) {
-    resume(draft, box, before)
+  if (before !== null && !isOver(before, command, txn.nowMs)) {
+    resume(txn, box, before)
     session = { ...before, resumed: true }
   } else {
-    if (before !== null) ended = replace(draft, box, before, command.cleanStart)
-    session = create(draft, box, command)
+    if (before !== null) ended = replace(txn, box, before, command.cleanStart)
+    session = create(txn, box, command)
   }
-  setOwner(draft, box, session, command)
-  claim(draft, box, session, command)
-  return answer(draft, box, session, ended, previous)
+  setOwner(txn, box, session, command)
+  claim(txn, box, session, command)
+  return attachResponse(txn, box, session, ended, previous)
 }
 
-function claim(draft: Draft, { name }: Box, { incarnation, attachment }: Session, { connection }: AttachCommand): void {
-  draft.effects.push({ type: 'attached', name, incarnation, attachment, connection })
+function claim(txn: Draft, { name }: Box, { incarnation, attachment }: Session, { connection }: AttachCommand): void {
+  txn.effects.push({ type: 'attached', name, incarnation, attachment, connection })
 }
 
-/** A node that may still act on the session has it: it gives it up, or is fenced, before another one gets it. */
-function isElsewhere(draft: Draft, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
-  return node !== by.node && !isFenced(draft, node, nodeIncarnation)
+/**
+ * Whether another node that is not fenced holds the session. That node must detach it, or be fenced, before the attach
+ * can succeed.
+ */
+function isElsewhere(txn: Draft, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
+  return node !== by.node && !isFenced(txn, node, nodeIncarnation)
 }
 
-/** By the entry's time: an elapsed session is not resumed, whether or not its timer has fired. */
+/**
+ * Whether the attach must start a new session. Expiry is judged by the log entry's time, whether or not the timer has
+ * fired.
+ */
 function isOver(session: Session, command: AttachCommand, nowMs: number): boolean {
   return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs
 }
 
-function resume(draft: Draft, box: Box, session: Session): void {
-  const elapsed = (box.will.get()?.dueMs ?? 0) > 0 && box.will.get()!.dueMs <= draft.nowMs
+function resume(txn: Draft, box: Box, session: Session): void {
+  const elapsed = (box.will.get()?.dueMs ?? 0) > 0 && box.will.get()!.dueMs <= txn.nowMs
   const moment = session.attached ? 'taken-over' : elapsed ? 'delay-over' : 'returned'
-  settleWill(draft, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
-  disarmExpiry(draft, box, session)
+  settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
+  disarmExpiry(txn, box, session)
   const tally = box.tally.get()!
-  // The owner before was not heard of again: what it might have pushed may have been sent.
+  // The previous owner did not detach, so it may have sent everything in its window.
   if (session.attached) tally.sentUpTo = Math.min(tally.window, tally.tail)
   box.tally.set(tally)
 }
 
-function replace(draft: Draft, box: Box, session: Session, cleanStart: boolean): NonNullable<AttachedAnswer['ended']> {
-  const over = !session.attached && sessionEndMs(session) <= draft.nowMs
+function replace(txn: Draft, box: Box, session: Session, cleanStart: boolean): NonNullable<AttachedAnswer['ended']> {
+  const over = !session.attached && sessionEndMs(session) <= txn.nowMs
   const moment = session.attached ? 'taken-over' : over ? 'ended' : 'returned'
-  settleWill(draft, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart })
-  const subscriptions = subscriptionsOf(draft, box, session)
-  endSession(draft, box, session, 'replaced', subscriptions)
+  settleWill(txn, box, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart })
+  const subscriptions = subscriptionsOf(txn, box, session)
+  endSession(txn, box, session, 'replaced', subscriptions)
   return { incarnation: session.incarnation, subscriptions }
 }
 
-function create(draft: Draft, box: Box, command: AttachCommand): Session {
-  const incarnation = nextIncarnation(draft)
+function create(txn: Draft, box: Box, command: AttachCommand): Session {
+  const incarnation = nextIncarnation(txn)
   box.tally.set(newTally(incarnation, toTallyLimits(command.limits)))
-  draft.count.sessions++
+  txn.count.sessions++
   return {
     incarnation,
     connection: '',
@@ -109,8 +115,8 @@ function create(draft: Draft, box: Box, command: AttachCommand): Session {
   }
 }
 
-function setOwner(draft: Draft, box: Box, session: Session, command: AttachCommand): void {
-  if (!session.attached) draft.count.attached++
+function setOwner(txn: Draft, box: Box, session: Session, command: AttachCommand): void {
+  if (!session.attached) txn.count.attached++
   session.connection = command.connection
   session.attached = true
   session.attachment++
@@ -133,8 +139,8 @@ function setOwner(draft: Draft, box: Box, session: Session, command: AttachComma
   if (command.will !== null) box.will.set({ ...command.will, dueMs: 0 })
 }
 
-function answer(
-  draft: Draft,
+function attachResponse(
+  txn: Draft,
   box: Box,
   session: Session,
   ended: AttachedAnswer['ended'],
@@ -145,7 +151,7 @@ function answer(
     incarnation: session.incarnation,
     attachment: session.attachment,
     sessionPresent: session.resumed,
-    subscriptions: session.filters === 0 ? [] : subscriptionsOf(draft, box, session),
+    subscriptions: session.filters === 0 ? [] : subscriptionsOf(txn, box, session),
     received: receivedBy(box),
     ended,
     previous,
@@ -155,99 +161,101 @@ function answer(
   return attached
 }
 
-export function detach(draft: Draft, command: DetachCommand): Response {
-  const box = draft.box(command.key)
+export function detach(txn: Draft, command: DetachCommand): Response {
+  const box = txn.box(command.key)
   const session = box.session.get()
-  // Gone, or detached by an earlier try: done already.
+  // The session was already deleted, possibly by an earlier attempt of this detach.
   if (session === null) return 'done'
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
   const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'
-  if (session.attached) letGo(draft, box, session, { ...command, moment })
+  if (session.attached) letGo(txn, box, session, { ...command, moment })
   return 'done'
 }
 
-/** The connection is gone. */
+/**
+ * Detaches a session whose connection has ended: handles its will, then ends the session or starts its expiry timer.
+ */
 export function letGo(
-  draft: Draft,
+  txn: Draft,
   box: Box,
   session: Session,
   how: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo'> & { moment: WillMoment },
 ): void {
-  release(draft, box, session, how.sentUpTo)
-  draft.effects.push({ type: 'freed', name: box.name })
+  release(txn, box, session, how.sentUpTo)
+  txn.effects.push({ type: 'freed', name: box.name })
   if (how.expirySeconds !== null) session.expirySeconds = how.expirySeconds
   const { expirySeconds, incarnation } = session
-  settleWill(draft, box, incarnation, { moment: how.moment, expirySeconds, cleanStart: false })
-  if (expirySeconds === 0) endSession(draft, box, session, 'expired', subscriptionsOf(draft, box, session))
-  else armExpiry(draft, box, session)
+  settleWill(txn, box, incarnation, { moment: how.moment, expirySeconds, cleanStart: false })
+  if (expirySeconds === 0) endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
+  else armExpiry(txn, box, session)
 }
 
-/** What the client is still to release. */
+/** Returns the inbound QoS 2 packet ids that still await PUBREL. */
 function receivedBy(box: Box): AttachedAnswer['received'] {
   const received = box.numbers.get()?.received ?? []
   return received.filter(({ refused }) => refused === null).map(({ packetId, number }) => ({ packetId, number }))
 }
 
-function release(draft: Draft, box: Box, session: Session, sentUpTo: number): void {
+function release(txn: Draft, box: Box, session: Session, sentUpTo: number): void {
   session.attached = false
-  session.detachedAtMs = draft.nowMs
+  session.detachedAtMs = txn.nowMs
   box.session.set(session)
-  draft.count.attached--
+  txn.count.attached--
   const tally = box.tally.get()!
   tally.attached = false
-  // An older connection may have sent further than this one got to send again.
+  // Keep the maximum: an earlier connection may have sent more than this one has resent.
   tally.sentUpTo = Math.max(tally.sentUpTo, Math.min(sentUpTo, tally.window))
   tally.window = Math.max(tally.sentUpTo, tally.droppedTo)
   box.tally.set(tally)
 }
 
-export function remove(draft: Draft, command: Extract<Command, { type: 'remove' }>): Response {
-  const box = draft.box(command.key)
+export function remove(txn: Draft, command: Extract<Command, { type: 'remove' }>): Response {
+  const box = txn.box(command.key)
   const session = box.session.get()
   if (session === null) return 'none'
   if (command.incarnation !== null && command.incarnation !== session.incarnation) return 'none'
   const { incarnation, expirySeconds } = session
-  settleWill(draft, box, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
-  endSession(draft, box, session, 'removed', subscriptionsOf(draft, box, session))
+  settleWill(txn, box, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
+  endSession(txn, box, session, 'removed', subscriptionsOf(txn, box, session))
   return 'done'
 }
 
-/** As its timer would, only sooner. */
-export function expire(draft: Draft, command: Extract<Command, { type: 'expire' }>): Response {
-  const box = draft.box(command.key)
+/** Expires an offline session before its timer is due. */
+export function expire(txn: Draft, command: Extract<Command, { type: 'expire' }>): Response {
+  const box = txn.box(command.key)
   const session = box.session.get()
   if (session === null || session.incarnation !== command.incarnation) return 'none'
   if (session.attached || session.detachedAtMs > command.sinceMs) return 'none'
   const { incarnation, expirySeconds } = session
-  settleWill(draft, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-  endSession(draft, box, session, 'expired', subscriptionsOf(draft, box, session))
+  settleWill(txn, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
+  endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
   return 'done'
 }
 
-/** A timer came due on the leader. */
-export function due(draft: Draft, command: DueCommand): Response {
-  disarm(draft, { ...command, start: command.key })
-  if (!isHere(draft, command.key)) return 'none'
-  const box = draft.box(command.key)
+/** Applies a timer that came due on the leader. */
+export function due(txn: Draft, command: DueCommand): Response {
+  disarm(txn, { ...command, start: command.key })
+  if (!isHere(txn, command.key)) return 'none'
+  const box = txn.box(command.key)
   const session = box.session.get()
   if (command.kind === 'firing') {
-    fireAgain(draft, box, command.number, command.dueMs)
+    fireAgain(txn, box, command.number, command.dueMs)
   } else if (session !== null && command.kind === 'will') {
     if (box.will.get()?.dueMs !== command.dueMs) return 'none'
     const { incarnation, expirySeconds } = session
-    settleWill(draft, box, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
+    settleWill(txn, box, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
   } else if (session !== null && sessionEndMs(session) === command.dueMs) {
     const { incarnation, expirySeconds } = session
-    settleWill(draft, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-    endSession(draft, box, session, 'expired', subscriptionsOf(draft, box, session))
+    settleWill(txn, box, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
+    endSession(txn, box, session, 'expired', subscriptionsOf(txn, box, session))
   }
   return 'done'
 }
 
-/** Takes everything of the session away; its will is settled before. */
+/** Deletes all of a session's data. The caller must have handled its will. */
 function endSession(
-  draft: Draft,
+  txn: Draft,
   box: Box,
   session: Session,
   reason: EndedEffect['reason'],
@@ -258,39 +266,39 @@ function endSession(
   const tally = box.tally.get()!
   if (session.filters + tally.tail + tally.publishers > 0) {
     const bounds = partsBounds(key, incarnation)
-    draft.deleteRange(bounds.start, bounds.end)
+    txn.deleteRange(bounds.start, bounds.end)
   }
-  disarmExpiry(draft, box, session)
+  disarmExpiry(txn, box, session)
   const numbers = box.numbers.get()
   if (numbers !== null) {
-    // Wills on their way out are known by their numbers until they are confirmed.
+    // Keep the numbers of the wills that are being published until they are confirmed.
     const firing = numbersOf(box, incarnation).firing
     box.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }
   box.session.set(null)
   box.tally.set(null)
-  draft.count.sessions--
-  draft.count.subscriptions -= session.filters
-  if (session.attached) draft.count.attached--
-  draft.count.messages -= tally.messages
-  draft.count.bytes -= tally.bytes
-  draft.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: tally.messages })
+  txn.count.sessions--
+  txn.count.subscriptions -= session.filters
+  if (session.attached) txn.count.attached--
+  txn.count.messages -= tally.messages
+  txn.count.bytes -= tally.bytes
+  txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: tally.messages })
 }
 
-function armExpiry(draft: Draft, box: Box, session: Session): void {
+function armExpiry(txn: Draft, box: Box, session: Session): void {
   const dueMs = sessionEndMs(session)
-  if (dueMs !== Number.POSITIVE_INFINITY) arm(draft, { dueMs, kind: 'expiry', number: 0, start: box.key })
+  if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
 }
 
-function disarmExpiry(draft: Draft, box: Box, session: Session): void {
+function disarmExpiry(txn: Draft, box: Box, session: Session): void {
   const dueMs = sessionEndMs(session)
-  if (dueMs !== Number.POSITIVE_INFINITY) disarm(draft, { dueMs, kind: 'expiry', number: 0, start: box.key })
+  if (dueMs !== Number.POSITIVE_INFINITY) disarm(txn, { dueMs, kind: 'expiry', number: 0, start: box.key })
 }
 
-export function subscriptionsOf(draft: Draft, box: Box, session: Session): InboxSubscription[] {
+export function subscriptionsOf(txn: Draft, box: Box, session: Session): InboxSubscription[] {
   if (session.filters === 0) return []
   const prefix = partStart(box.key, session.incarnation, PART_FILTER)
-  return draft
+  return txn
     .scan({ start: prefix, end: after(prefix) })
     .map(({ key, value }) => decodeSubscription(textOf(key, prefix), value))
 }

@@ -1,23 +1,23 @@
-/** A session's filter list: the truth that its routes are derived from. */
+/** A session's stored subscriptions. They are the source of truth from which its routes are derived. */
 import type { SubscribeOutcome } from '../contract.ts'
 import type { Command, Response } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { PART_FILTER, partStart, textKey } from './schema.ts'
 import type { Draft } from './transaction.ts'
 
-export function subscribe(draft: Draft, command: Extract<Command, { type: 'subscribe' }>): Response {
-  const box = draft.box(command.key)
-  const session = draft.owned(box, command)
+export function subscribe(txn: Draft, command: Extract<Command, { type: 'subscribe' }>): Response {
+  const box = txn.box(command.key)
+  const session = txn.owned(box, command)
   if (session === null) return 'conflict'
   const prefix = partStart(command.key, session.incarnation, PART_FILTER)
   const outcomes = command.subscriptions.map(({ filter, options }): SubscribeOutcome => {
     const key = textKey(prefix, filter)
-    const known = draft.get(key) !== undefined
+    const known = txn.get(key) !== undefined
     if (!known && session.filters >= session.filtersMax) return 'quota'
-    draft.put(key, encodeSubscription(options, true))
+    txn.put(key, encodeSubscription(options, true))
     if (!known) {
       session.filters++
-      draft.count.subscriptions++
+      txn.count.subscriptions++
     }
     return known ? 'replaced' : 'new'
   })
@@ -25,29 +25,29 @@ export function subscribe(draft: Draft, command: Extract<Command, { type: 'subsc
   return { type: 'subscribed', outcomes }
 }
 
-export function confirm(draft: Draft, command: Extract<Command, { type: 'confirm' }>): Response {
-  const box = draft.box(command.key)
-  if (draft.owned(box, command) === null) return 'conflict'
+export function confirm(txn: Draft, command: Extract<Command, { type: 'confirm' }>): Response {
+  const box = txn.box(command.key)
+  if (txn.owned(box, command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)
   for (const filter of command.filters) {
     const key = textKey(prefix, filter)
-    const stored = draft.get(key)
-    if (stored !== undefined) draft.put(key, encodeSubscription(decodeSubscription(filter, stored).options, false))
+    const stored = txn.get(key)
+    if (stored !== undefined) txn.put(key, encodeSubscription(decodeSubscription(filter, stored).options, false))
   }
   return 'done'
 }
 
-export function unsubscribe(draft: Draft, command: Extract<Command, { type: 'unsubscribe' }>): Response {
-  const box = draft.box(command.key)
-  const session = draft.owned(box, command)
+export function unsubscribe(txn: Draft, command: Extract<Command, { type: 'unsubscribe' }>): Response {
+  const box = txn.box(command.key)
+  const session = txn.owned(box, command)
   if (session === null) return 'conflict'
   const prefix = partStart(command.key, session.incarnation, PART_FILTER)
   const existed = command.filters.map((filter) => {
     const key = textKey(prefix, filter)
-    if (draft.get(key) === undefined) return false
-    draft.delete(key)
+    if (txn.get(key) === undefined) return false
+    txn.delete(key)
     session.filters--
-    draft.count.subscriptions--
+    txn.count.subscriptions--
     return true
   })
   box.session.set(session)

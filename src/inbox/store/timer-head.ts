@@ -6,29 +6,32 @@ const NO_KEY = Buffer.alloc(0)
 
 /** The record at {@link timerHeadKey}. */
 export interface IndexHead {
-  /** Highest incarnation given out in this range. */
+  /** The highest session incarnation assigned in this range. */
   incarnation: number
-  /** All inboxes below are in the index; null = all of the range. */
+  /** Rebuild progress: the inboxes below this key are indexed. Null if the index is complete. */
   covered: Uint8Array | null
-  /** Some node's sessions are being detached: see `fencing.ts`. */
+  /** True while the sessions of a fenced node are being detached: see `fencing.ts`. */
   sweeping: boolean
 }
 
-export function readHead(draft: Draft): IndexHead {
-  const bytes = draft.get(timerHeadKey(draft.context.boundary.start))
+export function readHead(txn: Draft): IndexHead {
+  const bytes = txn.get(timerHeadKey(txn.context.boundary.start))
   return bytes === undefined ? { incarnation: 0, covered: NO_KEY, sweeping: false } : decodeHead(bytes)
 }
 
-export function writeHead(draft: Draft, head: IndexHead): void {
-  draft.put(timerHeadKey(draft.context.boundary.start), encodeHead(head))
+export function writeHead(txn: Draft, head: IndexHead): void {
+  txn.put(timerHeadKey(txn.context.boundary.start), encodeHead(head))
 }
 
-export function setSweeping(draft: Draft, sweeping: boolean): void {
-  const head = readHead(draft)
-  if (head.sweeping !== sweeping) writeHead(draft, { ...head, sweeping })
+export function setSweeping(txn: Draft, sweeping: boolean): void {
+  const head = readHead(txn)
+  if (head.sweeping !== sweeping) writeHead(txn, { ...head, sweeping })
 }
 
-/** The first one had neither nodes nor {@link IndexHead.sweeping}: its index is built anew, which finds the nodes. */
+/**
+ * Version 1 had no node records and no {@link IndexHead.sweeping}. Such an index is rebuilt, which also creates the
+ * node records.
+ */
 const HEAD_VERSION = 2
 const COMPLETE = 1
 const SWEEPING = 2
@@ -43,12 +46,12 @@ export function encodeHead(head: IndexHead): Uint8Array {
 }
 
 export function decodeHead(bytes: Uint8Array): IndexHead {
-  const reading = new Reading(bytes)
-  const version = reading.u8()
+  const reader = new Reading(bytes)
+  const version = reader.u8()
   if (version !== HEAD_VERSION && version !== 1) throw damaged(`it has version ${version}`)
-  const incarnation = reading.varint()
-  const flags = reading.u8()
-  const covered = reading.bytes()
+  const incarnation = reader.varint()
+  const flags = reader.u8()
+  const covered = reader.bytes()
   if (version === 1) return { incarnation, covered: NO_KEY, sweeping: false }
   return {
     incarnation,

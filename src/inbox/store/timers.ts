@@ -1,11 +1,12 @@
 /**
- * The time index of a range: what is due, in order of time, on disk.
+ * The time index of a range: its pending timers, stored in order of due time.
  *
- * It stands at the start of its range, so a split leaves it with the left part. Timers of inboxes that are no longer in
- * the range are forgotten when they come due. A range without an index, which is a split's right part, builds one from
- * its records, a slice at a time; its head says how far that got. Until then timers are late, never lost.
+ * The index is at the start of its range, so after a split it stays with the left half. Timers of inboxes that have
+ * left the range are discarded when they come due. The right half builds its own index from its records, in slices, and
+ * the index head records the progress. Until it is complete, timers may fire late but are never lost.
  *
- * Each timer is also in the record that it is for, and one that the record does not know is stale and does nothing.
+ * Each due time is also stored in the record that it belongs to. A timer that does not match its record is stale and
+ * has no effect.
  */
 import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
@@ -40,46 +41,49 @@ const INDEX_SLICE = 256
 
 const NO_KEY = Buffer.alloc(0)
 
-export function arm(draft: Draft, timer: Timer): void {
-  draft.put(timerKey(draft.context.boundary.start, timer), NO_KEY)
+export function arm(txn: Draft, timer: Timer): void {
+  txn.put(timerKey(txn.context.boundary.start, timer), NO_KEY)
 }
 
-export function disarm(draft: Draft, timer: Timer): void {
-  draft.delete(timerKey(draft.context.boundary.start, timer))
+export function disarm(txn: Draft, timer: Timer): void {
+  txn.delete(timerKey(txn.context.boundary.start, timer))
 }
 
 /**
- * An incarnation above all of this range before: the time in units of 1/1024 ms, so that it also rises from range to
- * range and over a removal.
+ * Returns a session incarnation above all earlier ones in this range. It is based on the time in units of 1/1024 ms, so
+ * that it also increases after a session was removed or has moved to another range.
  */
-export function nextIncarnation(draft: Draft): number {
-  const head = readHead(draft)
-  const incarnation = Math.max(head.incarnation + 1, draft.nowMs * 1_024)
-  writeHead(draft, { ...head, incarnation })
+export function nextIncarnation(txn: Draft): number {
+  const head = readHead(txn)
+  const incarnation = Math.max(head.incarnation + 1, txn.nowMs * 1_024)
+  writeHead(txn, { ...head, incarnation })
   return incarnation
 }
 
-/** Whether the inbox is still in the range; a timer of one that is not is only taken out of the index. */
-export function isHere(draft: Draft, start: Uint8Array): boolean {
-  return within(start, draft.context.boundary)
+/** Whether the inbox is still in this range. If not, its timer is only removed from the index. */
+export function isHere(txn: Draft, start: Uint8Array): boolean {
+  return within(start, txn.context.boundary)
 }
 
 /** Adds the next slice of inboxes to the index. */
-export function indexSlice(draft: Draft): 'done' {
-  const head = readHead(draft)
+export function indexSlice(txn: Draft): 'done' {
+  const head = readHead(txn)
   if (head.covered === null) return 'done'
-  const { start, end } = draft.context.boundary
+  const { start, end } = txn.context.boundary
   let left = INDEX_SLICE
-  const covered = walk(draft.reader, { start: laterStart(head.covered, start), end }, (inbox) => {
+  const covered = walk(txn.reader, { start: laterStart(head.covered, start), end }, (inbox) => {
     if (left-- === 0) return false
-    armAll(draft, inbox)
+    armAll(txn, inbox)
     return true
   })
-  writeHead(draft, { ...readHead(draft), covered })
+  writeHead(txn, { ...readHead(txn), covered })
   return 'done'
 }
 
-/** The inboxes of `right` came behind this range's own: its index goes, and its timers are still to come into this one. */
+/**
+ * Returns the writes for a merge: they delete the right range's index and make this range's index rebuild over the new
+ * inboxes.
+ */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {
     const bytes = reader.get(timerHeadKey(each))
@@ -99,29 +103,29 @@ export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): 
   ]
 }
 
-function armAll(draft: Draft, start: Buffer): void {
-  const stored = draft.get(withKind(start, KIND_SESSION))
+function armAll(txn: Draft, start: Buffer): void {
+  const stored = txn.get(withKind(start, KIND_SESSION))
   if (stored !== undefined) {
     const session = decodeSession(stored)
     const dueMs = sessionEndMs(session)
-    if (dueMs !== Number.POSITIVE_INFINITY) arm(draft, { dueMs, kind: 'expiry', number: 0, start })
-    if (session.attached) note(draft, session.node, session.nodeIncarnation)
+    if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start })
+    if (session.attached) note(txn, session.node, session.nodeIncarnation)
   }
-  const group = draft.get(withKind(start, KIND_GROUP))
+  const group = txn.get(withKind(start, KIND_GROUP))
   for (const member of group === undefined ? [] : decodeGroup(group).members) {
-    if (member.connection !== '') note(draft, member.node, member.nodeIncarnation)
+    if (member.connection !== '') note(txn, member.node, member.nodeIncarnation)
   }
-  const will = draft.get(withKind(start, KIND_WILL))
+  const will = txn.get(withKind(start, KIND_WILL))
   const willDueMs = will === undefined ? 0 : decodeWill(will).dueMs
-  if (willDueMs > 0) arm(draft, { dueMs: willDueMs, kind: 'will', number: 0, start })
+  if (willDueMs > 0) arm(txn, { dueMs: willDueMs, kind: 'will', number: 0, start })
   const prefix = withKind(start, KIND_FIRING)
-  for (const { key, value } of draft.scan({ start: prefix, end: after(prefix) })) {
+  for (const { key, value } of txn.scan({ start: prefix, end: after(prefix) })) {
     const number = readU64(asBuffer(key), prefix.length)
-    arm(draft, { dueMs: decodeWill(value).dueMs, kind: 'firing', number, start })
+    arm(txn, { dueMs: decodeWill(value).dueMs, kind: 'firing', number, start })
   }
 }
 
-/** What the leader proposes now: see `Coprocessor.due`. */
+/** Returns the commands that the leader must propose now: see `Coprocessor.due`. */
 export function dueCommands(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[] {
   const index = findIndex(reader, boundary)
   if (index === null) return []
@@ -156,9 +160,12 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
   }
 }
 
-/** The index is the first thing in its range. Null in an empty range; `head` null where there is none yet. */
+/**
+ * Locates the range's time index. Returns null if the range is empty. `head` is null if the index has not been created
+ * yet.
+ */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
-  // Asked fifty times a second under load: a read that is remembered, where a cursor costs 0.1 ms.
+  // This runs 50 times per second under load. Try a cached point read first, because opening a cursor costs 0.1 ms.
   const known = reader.get(timerHeadKey(start))
   if (known !== undefined) return { rangeStart: start ?? NO_KEY, head: decodeHead(known) }
   const cursor = reader.cursor()

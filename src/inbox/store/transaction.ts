@@ -45,7 +45,7 @@ const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: e
 const NUMBERS: Codec<Numbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
 const GROUP: Codec<Group> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
-/** One record, read when first asked for, written once at the end of the batch. Null = absent. */
+/** One record, decoded on first access and written once at the end of the batch. Null means absent. */
 class Slot<Value extends object> {
   readonly #key: Buffer
   readonly #codec: Codec<Value>
@@ -67,7 +67,7 @@ class Slot<Value extends object> {
     return this.#value
   }
 
-  /** `value` may be what {@link get} gave, changed in place. */
+  /** `value` may be the object that {@link get} returned, modified in place. */
   set(value: Value | null): void {
     this.#value = value
     this.#changed = true
@@ -81,14 +81,14 @@ class Slot<Value extends object> {
   }
 }
 
-/** One inbox as the batch has made it so far. */
+/** The state of one inbox, including the changes that the current batch has made so far. */
 export class Box {
   readonly key: Uint8Array
   readonly name: string
   readonly tally: Slot<Tally>
-  /** Of a group: nothing with a lower sequence came back, as far as the batch knows. */
+  /** For groups: a lower bound of the returned sequences, which lets scans in this batch skip dropped entries. */
   returnedFrom = 0
-  /** Entries of the current incarnation that this batch wrote; null = deleted. Most batches read none of them. */
+  /** Entries of the current incarnation that this batch wrote (null means deleted). Most batches never read them. */
   #entries: Map<number, Uint8Array | null> | null = null
   readonly #reader: Reader
   #session: Slot<Session> | null = null
@@ -135,7 +135,7 @@ export class Box {
     return sequenceKey(this.#entryStart, sequence)
   }
 
-  /** After {@link entryKey} for the same incarnation. */
+  /** Records a write to an entry. Call {@link entryKey} with the same incarnation first. */
   noteEntry(sequence: number, value: Uint8Array | null): void {
     this.#entries ??= new Map()
     this.#entries.set(sequence, value)
@@ -155,25 +155,28 @@ export class Box {
 }
 
 /**
- * A batch being applied: what is stored, under what its earlier commands wrote. Commands of one inbox share its records,
- * which are decoded and encoded once a batch.
+ * The transaction that applies one batch. Reads see the stored data plus the writes of the batch's earlier commands.
+ * Commands for the same inbox share its records, which are decoded and encoded once per batch.
  */
 export class Draft {
   readonly reader: Reader
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** Of the tenant whose {@link box} was asked for last. */
+  /** The counters of the tenant whose inbox was last passed to {@link box}. */
   count = noCount('' as TenantId)
-  /** How names of its boxes begin. */
+  /** The key prefix of that tenant. */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
   readonly #boxes = new Map<string, Box>()
-  /** Plain keys written in this batch; null = deleted. */
+  /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
-  /** Those that are there, by all but the last bytes of their names: those number what is alike, such as a line of entries. */
-  readonly #alike = new Map<string, Map<string, { key: Uint8Array; value: Uint8Array }>>()
+  /**
+   * The keys put in this batch, grouped by everything except the trailing sequence number, so that scans find them
+   * quickly.
+   */
+  readonly #byPrefix = new Map<string, Map<string, { key: Uint8Array; value: Uint8Array }>>()
 
   constructor(reader: Reader, context: MutateContext) {
     this.reader = reader
@@ -195,7 +198,7 @@ export class Draft {
     return box
   }
 
-  /** The session, where the caller owns it. */
+  /** Returns the session if the command comes from its owner, otherwise null. */
   owned(box: Box, fence: Fenced): Session | null {
     const session = box.session.get()
     if (session === null || session.incarnation !== fence.incarnation) return null
@@ -208,7 +211,7 @@ export class Draft {
     return written === undefined ? this.reader.get(key) : (written ?? undefined)
   }
 
-  /** This batch wrote to the plain key. */
+  /** Whether this batch has put or deleted the key. */
   hasWritten(key: Uint8Array): boolean {
     return this.#plain.has(nameOf(key))
   }
@@ -217,20 +220,20 @@ export class Draft {
     const name = nameOf(key)
     this.#plain.set(name, value)
     const start = name.slice(0, -NUMBER_BYTES)
-    const alike = this.#alike.get(start)
-    if (alike === undefined) this.#alike.set(start, new Map([[name, { key, value }]]))
-    else alike.set(name, { key, value })
+    const samePrefix = this.#byPrefix.get(start)
+    if (samePrefix === undefined) this.#byPrefix.set(start, new Map([[name, { key, value }]]))
+    else samePrefix.set(name, { key, value })
     this.#writes.push({ type: 'put', key, value })
   }
 
   delete(key: Uint8Array): void {
     const name = nameOf(key)
     this.#plain.set(name, null)
-    this.#alike.get(name.slice(0, -NUMBER_BYTES))?.delete(name)
+    this.#byPrefix.get(name.slice(0, -NUMBER_BYTES))?.delete(name)
     this.#writes.push({ type: 'delete', key })
   }
 
-  /** For keys that are read no more. */
+  /** Reads in this batch do not see the deletion, so use it only for keys that are never read again. */
   deleteRange(start: Uint8Array, end: Uint8Array): void {
     this.#writes.push({ type: 'deleteRange', start, end })
   }
@@ -251,7 +254,10 @@ export class Draft {
     return written === undefined ? this.reader.get(key) : (written ?? undefined)
   }
 
-  /** All plain keys that begin with `bounds`, in order: for parts that are small. */
+  /**
+   * Returns the keys and values within `bounds` in order, including this batch's puts and deletes. Use it only for
+   * small results.
+   */
   scan(bounds: Bounds, limit = Number.POSITIVE_INFINITY): { key: Uint8Array; value: Uint8Array }[] {
     const found = this.#written(bounds)
     const cursor = this.reader.cursor(bounds)
@@ -282,22 +288,25 @@ export class Draft {
     }
   }
 
-  /** The batch's writes and effects; the records come last. */
+  /** Returns the batch's writes and effects. The per-inbox records are written last. */
   finish(): { writes: Write[]; effects: Effect[] } {
     for (const box of this.#boxes.values()) box.commit(this.#writes)
     for (const count of this.#counts.values()) if (hasCounted(count)) this.effects.push(count)
     return { writes: this.#writes, effects: this.effects }
   }
 
-  /** Many commands of a batch look for few keys among many: by what begins like them. */
+  /**
+   * Returns this batch's puts within `bounds`. It checks prefixes first, because many commands each look for a few keys
+   * among many.
+   */
   #written(bounds: Bounds): { key: Uint8Array; value: Uint8Array }[] {
     const found: { key: Uint8Array; value: Uint8Array }[] = []
-    if (this.#alike.size === 0) return found
+    if (this.#byPrefix.size === 0) return found
     const [from, to] = [bounds.start, bounds.end].map((bound) => (bound === undefined ? undefined : nameOf(bound)))
-    for (const [start, alike] of this.#alike) {
-      if (alike.size === 0 || (to !== undefined && start >= to)) continue
+    for (const [start, samePrefix] of this.#byPrefix) {
+      if (samePrefix.size === 0 || (to !== undefined && start >= to)) continue
       if (from !== undefined && start < from && !from.startsWith(start)) continue
-      for (const each of alike.values()) if (within(each.key, bounds)) found.push(each)
+      for (const each of samePrefix.values()) if (within(each.key, bounds)) found.push(each)
     }
     return found
   }
@@ -305,14 +314,14 @@ export class Draft {
   #countFor(name: string): void {
     const tenant = name.slice(0, name.indexOf('\0'))
     let count = this.#counts.get(tenant)
-    // Names of tenants are ASCII.
+    // Tenant names are ASCII, so the latin1 key prefix is the name itself.
     if (count === undefined) this.#counts.set(tenant, (count = noCount(tenant as TenantId)))
     this.count = count
     this.#tenantStart = `${tenant}\0`
   }
 }
 
-/** Sequences end the keys that they number. */
+/** Length of the sequence number at the end of a key. */
 const NUMBER_BYTES = 8
 
 function noCount(tenant: TenantId): CountEffect {

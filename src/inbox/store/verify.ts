@@ -51,7 +51,7 @@ import {
 import { decodeHead } from './timer-head.ts'
 import { asBuffer } from './wire.ts'
 
-/** Told of every subscription that is not pending: its route must be there. */
+/** Called for each confirmed subscription, to check that its route exists. */
 export type SubscriptionCheck = (
   key: InboxKey,
   incarnation: number,
@@ -59,8 +59,8 @@ export type SubscriptionCheck = (
   damage: (reason: string) => void,
 ) => void
 
-/** All that was read of one inbox; records are null where there are none. */
-interface Account {
+/** Everything read from one inbox. Missing records are null. */
+interface InboxRecords {
   start: Buffer
   session: Session | null
   tally: Tally | null
@@ -74,16 +74,16 @@ interface Account {
   highest: number
   subscriptions: InboxSubscription[]
   publishers: number
-  /** By member. */
+  /** Number of assigned entries, by member. */
   assigned: Map<string, number>
   returned: number
-  /** Incarnations that anything is keyed by. */
+  /** The incarnations that occur in the inbox's keys. */
   incarnations: Set<number>
 }
 
 /**
- * Reads everything that a range has of inboxes: decodes it, counts queues and lists against what the records say of
- * them, and looks for the timer of everything that has a time.
+ * Checks all inboxes of a range: every record must decode, the stored counters must match the queues and subscriptions,
+ * and every due time must have a timer.
  */
 export function verifyInbox(
   reader: Reader,
@@ -101,9 +101,9 @@ class Verifier {
   readonly #boundary: Bounds
   readonly #report: VerifyReport
   readonly #checkSubscription: SubscriptionCheck
-  /** Inboxes below are in the time index; null = all, undefined = the range has no index. */
+  /** Inboxes below this key are in the time index. Null means all, and undefined means that the range has no index. */
   #covered: Uint8Array | null | undefined
-  #account: Account | null = null
+  #records: InboxRecords | null = null
 
   constructor(reader: Reader, boundary: Bounds, report: VerifyReport, checkSubscription: SubscriptionCheck) {
     this.#reader = reader
@@ -116,43 +116,43 @@ class Verifier {
     const start = startOf(key)
     const rest = start === null ? key : key.subarray(start.length)
     if (rest[0] === KIND_INDEX) return this.#visitIndex(key, value)
-    demand(start !== null, 'The key names no inbox')
-    if (this.#account === null || compareBytes(this.#account.start, start) !== 0) {
+    demand(start !== null, 'The key contains no inbox')
+    if (this.#records === null || compareBytes(this.#records.start, start) !== 0) {
       this.finish()
       parseStart(start)
-      this.#account = newAccount(Buffer.from(start))
+      this.#records = newRecords(Buffer.from(start))
     }
-    this.#visitRecord(this.#account, rest, value)
+    this.#visitRecord(this.#records, rest, value)
   }
 
-  /** After the last record. */
+  /** Checks the current inbox, once its last record has been visited. */
   finish(): void {
-    const account = this.#account
-    this.#account = null
-    if (account === null) return
-    const { start } = account
+    const records = this.#records
+    this.#records = null
+    if (records === null) return
+    const { start } = records
     const owner = parseStart(start)
     const { tenant } = owner
     const isGroup = parseGroupInbox(owner) !== null
-    attempt(withKind(start, KIND_TALLY), this.#report, () => this.#checkQueue(account))
-    if (isGroup) attempt(withKind(start, KIND_GROUP), this.#report, () => this.#checkGroup(account))
-    else attempt(withKind(start, KIND_SESSION), this.#report, () => this.#checkSession(account, owner))
-    attempt(withKind(start, KIND_NUMBERS), this.#report, () => this.#checkNumbers(account))
-    this.#count(account, tenant)
+    attempt(withKind(start, KIND_TALLY), this.#report, () => this.#checkQueue(records))
+    if (isGroup) attempt(withKind(start, KIND_GROUP), this.#report, () => this.#checkGroup(records))
+    else attempt(withKind(start, KIND_SESSION), this.#report, () => this.#checkSession(records, owner))
+    attempt(withKind(start, KIND_NUMBERS), this.#report, () => this.#checkNumbers(records))
+    this.#count(records, tenant)
   }
 
-  #count(account: Account, tenant: string): void {
+  #count(records: InboxRecords, tenant: string): void {
     const report = this.#report
-    if (account.group !== null) report.count(tenant, 'groups')
-    if (account.session !== null) report.count(tenant, 'sessions')
-    if (account.session?.attached) report.count(tenant, 'attached')
-    if (account.will !== null) report.count(tenant, 'wills')
-    report.count(tenant, 'subscriptions', account.subscriptions.length)
-    report.count(tenant, 'queued', account.entries)
-    report.count(tenant, 'queuedBytes', account.entryBytes)
+    if (records.group !== null) report.count(tenant, 'groups')
+    if (records.session !== null) report.count(tenant, 'sessions')
+    if (records.session?.attached) report.count(tenant, 'attached')
+    if (records.will !== null) report.count(tenant, 'wills')
+    report.count(tenant, 'subscriptions', records.subscriptions.length)
+    report.count(tenant, 'queued', records.entries)
+    report.count(tenant, 'queuedBytes', records.entryBytes)
   }
 
-  /** The time index: what is stale there is no damage, its timer does nothing. */
+  /** Checks a key of the range's metadata. Stale timers are not corruption, because they have no effect. */
   #visitIndex(key: Buffer, value: Uint8Array): void {
     const { start } = this.#boundary
     if (compareBytes(key, timerHeadKey(start)) === 0) {
@@ -161,111 +161,126 @@ class Verifier {
     }
     const nodes = nodesStart(start)
     if (key.subarray(0, nodes.length).equals(nodes)) {
-      demand(key.length > nodes.length, 'A record of a node names none')
+      demand(key.length > nodes.length, 'A node record has no node id')
       decodeNode(value)
       return
     }
     const prefix = timersStart(start)
     demand(key.subarray(0, prefix.length).equals(prefix), 'A time index is not at the start of its range')
     const timer = readTimer(key, prefix)
-    demand(value.length === 0, 'A timer has no value')
+    demand(value.length === 0, 'A timer has an unexpected value')
     parseStart(timer.start)
   }
 
-  #visitRecord(account: Account, rest: Buffer, value: Uint8Array): void {
+  #visitRecord(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
     switch (rest[0]) {
       case KIND_SESSION:
-        account.session = decodeSession(value)
+        records.session = decodeSession(value)
         return
       case KIND_TALLY:
-        account.tally = decodeTally(value)
+        records.tally = decodeTally(value)
         return
       case KIND_WILL:
-        account.will = decodeWill(value)
-        demand(isValidTopicName(account.will.message.topic), 'The topic of the will is not valid')
+        records.will = decodeWill(value)
+        demand(isValidTopicName(records.will.message.topic), 'The topic of the will is not valid')
         return
       case KIND_NUMBERS:
-        account.numbers = decodeNumbers(value)
+        records.numbers = decodeNumbers(value)
         return
       case KIND_GROUP:
-        account.group = decodeGroup(value)
+        records.group = decodeGroup(value)
         return
       case KIND_FIRING: {
-        demand(rest.length === 9, 'The key of a will on its way is not one')
+        demand(rest.length === 9, 'The key of a pending will is malformed')
         const { dueMs, message } = decodeWill(value)
-        account.firing.push({ number: readU64(rest, 1), dueMs })
+        records.firing.push({ number: readU64(rest, 1), dueMs })
         demand(isValidTopicName(message.topic), 'The topic of the will is not valid')
         return
       }
       case KIND_PARTS:
-        return this.#visitPart(account, rest, value)
+        return this.#visitPart(records, rest, value)
       default:
-        demand(false, `Its kind ${rest[0]} is not known`)
+        demand(false, `Unknown record kind ${rest[0]}`)
     }
   }
 
   /** `0x10 incarnation u64 | part | name`. */
-  #visitPart(account: Account, rest: Buffer, value: Uint8Array): void {
-    demand(rest.length > 10, 'Its key is cut short')
-    account.incarnations.add(readU64(rest, 1))
+  #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
+    demand(rest.length > 10, 'The key is truncated')
+    records.incarnations.add(readU64(rest, 1))
     const name = rest.subarray(10)
     switch (rest[9]) {
       case PART_ENTRY: {
-        demand(name.length === 8, 'The key of a queue entry is not one')
+        demand(name.length === 8, 'The key of a queue entry is malformed')
         const sequence = readU64(name, 0)
-        account.entries++
-        account.entryBytes += value.length
-        account.lowest = Math.min(account.lowest, sequence)
-        account.highest = Math.max(account.highest, sequence)
+        records.entries++
+        records.entryBytes += value.length
+        records.lowest = Math.min(records.lowest, sequence)
+        records.highest = Math.max(records.highest, sequence)
         return checkEntry(sequence, value)
       }
       case PART_FILTER: {
         const filter = name.toString()
-        account.subscriptions.push(decodeSubscription(filter, value))
-        return demand(isValidTopicFilter(filter), `"${filter}" is no topic filter`)
+        records.subscriptions.push(decodeSubscription(filter, value))
+        return demand(isValidTopicFilter(filter), `"${filter}" is not a valid topic filter`)
       }
       case PART_MARKS:
-        account.publishers++
+        records.publishers++
         decodeMarks(value)
         return
       case PART_ASSIGNED: {
         const member = name.toString('utf8', 0, name.indexOf(0))
-        account.assigned.set(member, (account.assigned.get(member) ?? 0) + 1)
-        const entries = partStart(account.start, readU64(rest, 1), PART_ENTRY)
+        records.assigned.set(member, (records.assigned.get(member) ?? 0) + 1)
+        const entries = partStart(records.start, readU64(rest, 1), PART_ENTRY)
         const entry = this.#reader.get(sequenceKey(entries, readU64(name, name.length - 8)))
         return demand(entry !== undefined, `Member "${member}" has an entry that is not in the queue`)
       }
       case PART_RETURNED:
-        account.returned++
+        records.returned++
         return
       default:
-        demand(false, `Its part ${rest[9]} is not known`)
+        demand(false, `Unknown key part ${rest[9]}`)
     }
   }
 
-  #checkQueue({ tally, entries, entryBytes, lowest, highest, publishers, incarnations }: Account): void {
+  #checkQueue({ tally, entries, entryBytes, lowest, highest, publishers, incarnations }: InboxRecords): void {
     const stray = [...incarnations].filter((incarnation) => incarnation !== tally?.incarnation)
-    demand(stray.length === 0, `There are remains of incarnation ${stray[0]}`)
+    demand(stray.length === 0, `Keys of the ended incarnation ${stray[0]} remain`)
     if (tally === null) return
-    demand(tally.messages === entries, `The tally counts ${tally.messages} messages, ${entries} are there`)
-    demand(tally.bytes === entryBytes, `The tally counts ${tally.bytes} bytes, ${entryBytes} are there`)
-    demand(tally.publishers === publishers, `The tally counts ${tally.publishers} publishers, ${publishers} are there`)
+    demand(tally.messages === entries, `The queue state counts ${tally.messages} messages, but ${entries} are stored`)
+    demand(tally.bytes === entryBytes, `The queue state counts ${tally.bytes} bytes, but ${entryBytes} are stored`)
+    demand(
+      tally.publishers === publishers,
+      `The queue state counts ${tally.publishers} publishers, but ${publishers} are stored`,
+    )
     if (entries === 0) return
-    demand(tally.head <= lowest, `The queue begins at ${tally.head}, an entry is at ${lowest}`)
-    demand(tally.tail >= highest, `The queue ends at ${tally.tail}, an entry is at ${highest}`)
+    demand(tally.head <= lowest, `The queue begins at ${tally.head}, but an entry has sequence ${lowest}`)
+    demand(tally.tail >= highest, `The queue ends at ${tally.tail}, but an entry has sequence ${highest}`)
   }
 
-  #checkSession({ start, session, tally, will, subscriptions, group }: Account, owner: InboxKey): void {
-    demand(group === null, 'A session is no group')
-    demand((session === null) === (tally === null), 'Of session and tally one is missing')
-    demand(will === null || session !== null, 'There is a will, and no session')
+  #checkSession({ start, session, tally, will, subscriptions, group }: InboxRecords, owner: InboxKey): void {
+    demand(group === null, 'A session inbox has a group record')
+    demand((session === null) === (tally === null), 'The session record or the queue state is missing')
+    demand(will === null || session !== null, 'A will is stored without a session')
     if (session === null || tally === null) return
-    demand(session.incarnation === tally.incarnation, 'Session and tally are of two incarnations')
-    demand(session.attached === tally.attached, 'Of session and tally one is attached')
+    demand(
+      session.incarnation === tally.incarnation,
+      'The session record and the queue state have different incarnations',
+    )
+    demand(
+      session.attached === tally.attached,
+      'The session record and the queue state disagree on whether the session is attached',
+    )
     const { filters, incarnation } = session
-    demand(filters === subscriptions.length, `The session counts ${filters} filters, ${subscriptions.length} are there`)
+    demand(
+      filters === subscriptions.length,
+      `The session counts ${filters} filters, but ${subscriptions.length} are stored`,
+    )
     this.#demandTimer({ dueMs: sessionEndMs(session), kind: 'expiry', number: 0, start })
-    demand(will === null || will.dueMs > 0 !== session.attached, 'The will waits, and the session is attached')
+    demand(
+      will === null || will.dueMs > 0 !== session.attached,
+      'A will must have a due time if and only if its session is detached',
+    )
     if (will !== null && will.dueMs > 0) this.#demandTimer({ dueMs: will.dueMs, kind: 'will', number: 0, start })
     for (const subscription of subscriptions) {
       if (subscription.pending) continue
@@ -276,32 +291,35 @@ class Verifier {
     }
   }
 
-  #checkGroup({ session, tally, group, assigned, returned }: Account): void {
-    demand(session === null, 'A group has no session')
-    demand((group === null) === (tally === null), 'Of group and tally one is missing')
+  #checkGroup({ session, tally, group, assigned, returned }: InboxRecords): void {
+    demand(session === null, 'A group inbox has a session record')
+    demand((group === null) === (tally === null), 'The group record or the queue state is missing')
     if (group === null) return
-    demand(group.returned === returned, `The group counts ${group.returned} returned entries, ${returned} are there`)
+    demand(
+      group.returned === returned,
+      `The group counts ${group.returned} returned entries, but ${returned} are stored`,
+    )
     for (const { inbox, assigned: counted } of group.members) {
       const found = assigned.get(inbox) ?? 0
-      demand(counted === found, `Member "${inbox}" counts ${counted} entries, ${found} are there`)
+      demand(counted === found, `Member "${inbox}" counts ${counted} entries, but ${found} are stored`)
       assigned.delete(inbox)
     }
-    demand(assigned.size === 0, `"${[...assigned.keys()][0]}" has entries, and is no member`)
+    demand(assigned.size === 0, `"${[...assigned.keys()][0]}" has assigned entries but is not a member`)
   }
 
-  #checkNumbers({ start, numbers, firing }: Account): void {
+  #checkNumbers({ start, numbers, firing }: InboxRecords): void {
     const announced = numbers?.firing ?? []
     const same = announced.length === firing.length && firing.every(({ number }, i) => announced[i] === number)
-    demand(same, 'The wills on their way are not those that the numbers tell of')
+    demand(same, 'The pending wills do not match the stored publish numbers')
     for (const { dueMs, number } of firing) this.#demandTimer({ dueMs, kind: 'firing', number, start })
     const used = [...announced, ...(numbers?.received ?? []).map(({ number }) => number)]
     demand(
       used.every((number) => number < numbers!.next),
-      'A publish number is above the next one',
+      'A publish number in use is not below the next number to assign',
     )
   }
 
-  /** Where the index is not built as far, its timers come later. */
+  /** Checks that the timer is in the time index, unless the index rebuild has not reached its inbox yet. */
   #demandTimer(timer: Timer): void {
     if (timer.dueMs === Number.POSITIVE_INFINITY || this.#covered === undefined) return
     if (this.#covered !== null && compareBytes(timer.start, this.#covered) >= 0) return
@@ -312,12 +330,12 @@ class Verifier {
 
 function checkEntry(sequence: number, value: Uint8Array): void {
   const flags = value[0] ?? 0xff
-  demand((flags & 3) < 3 && flags < 0x20, `A queue entry has flags ${flags}`)
+  demand((flags & 3) < 3 && flags < 0x20, `A queue entry has invalid flags ${flags}`)
   const { message } = decodeEntry(sequence, 1, false, value)
   demand(isReleased(value) || isValidTopicName(message!.topic), 'The topic of a queued message is not valid')
 }
 
-function newAccount(start: Buffer): Account {
+function newRecords(start: Buffer): InboxRecords {
   return {
     start,
     session: null,

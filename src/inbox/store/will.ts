@@ -11,15 +11,15 @@ export type WillMoment =
   | 'disconnected'
   /** The connection ended in any other way, a DISCONNECT with 0x04 included. */
   | 'lost'
-  /** Its node is held for gone. */
+  /** The connection's node was fenced or has died. */
   | 'abandoned'
-  /** Another connection attaches while this one is. */
+  /** Another connection attaches while this one is still attached. */
   | 'taken-over'
-  /** A connection attaches after this one ended; the will waits for its delay. */
+  /** A connection attaches after this one ended, while the will is waiting for its delay. */
   | 'returned'
-  /** The session ends by its expiry, or is found to have ended. */
+  /** The session expires, or is found to have expired. */
   | 'ended'
-  /** The delay is over. */
+  /** The will delay has elapsed. */
   | 'delay-over'
   /** The session is removed by an operator. */
   | 'removed'
@@ -28,20 +28,20 @@ export type WillDecision = 'discard' | 'fire' | 'arm'
 
 export interface WillCase {
   moment: WillMoment
-  /** Will delay interval of the will. */
+  /** The Will Delay Interval. */
   delaySeconds: number
-  /** Session expiry interval of the will's session, as it is at that moment. */
+  /** The session's current Session Expiry Interval. */
   expirySeconds: number
-  /** Of the connection that attaches; false for other moments. */
+  /** The Clean Start flag of the attaching connection. False if no connection is attaching. */
   cleanStart: boolean
 }
 
 /**
- * What becomes of a will.
+ * Decides whether a will is published, delayed or discarded.
  *
- * It is published when its delay is over or its session ends, whichever is first; not after DISCONNECT with 0x00; not
- * where the session goes on with a new connection before the delay is over [MQTT-3.1.2-8], [MQTT-3.1.3-9]. A clean
- * start ends the old session, and so does any attach where its expiry is 0 (MQTT 5.0 3.1.4, takeover).
+ * A will is published when its delay elapses or its session ends, whichever is first. It is discarded after DISCONNECT
+ * with 0x00, or if a new connection resumes the session before the delay elapses [MQTT-3.1.2-8], [MQTT-3.1.3-9]. Clean
+ * Start ends the old session, and so does any attach if the session's expiry is 0 (MQTT 5.0 3.1.4, takeover).
  */
 export function willDecision({ moment, delaySeconds, expirySeconds, cleanStart }: WillCase): WillDecision {
   switch (moment) {
@@ -60,80 +60,86 @@ export function willDecision({ moment, delaySeconds, expirySeconds, cleanStart }
   }
 }
 
-/** When an armed will fires, ms since 1970: after its delay, at the session's end at the latest. */
+/**
+ * Returns the Unix time in ms at which a delayed will is published: after its delay, or at session expiry if that is
+ * earlier.
+ */
 export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: number): number {
   const seconds = expirySeconds === NEVER_SECONDS ? delaySeconds : Math.min(delaySeconds, expirySeconds)
   return nowMs + seconds * 1_000
 }
 
-/** Applies a decision to the inbox's will, where there is one. */
-export function settleWill(draft: Draft, box: Box, incarnation: number, given: Omit<WillCase, 'delaySeconds'>): void {
+/** Decides the fate of the inbox's will, if it has one, and applies the decision. */
+export function settleWill(txn: Draft, box: Box, incarnation: number, given: Omit<WillCase, 'delaySeconds'>): void {
   const will = box.will.get()
   if (will === null) return
   const decision = willDecision({ ...given, delaySeconds: will.delaySeconds })
-  if (will.dueMs > 0) disarm(draft, { dueMs: will.dueMs, kind: 'will', number: 0, start: box.key })
+  if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: box.key })
   if (decision === 'arm') {
-    const dueMs = willDueMs(draft.nowMs, will.delaySeconds, given.expirySeconds)
+    const dueMs = willDueMs(txn.nowMs, will.delaySeconds, given.expirySeconds)
     box.will.set({ ...will, dueMs })
-    arm(draft, { dueMs, kind: 'will', number: 0, start: box.key })
+    arm(txn, { dueMs, kind: 'will', number: 0, start: box.key })
     return
   }
   box.will.set(null)
   if (decision !== 'fire') return
-  // Whoever lost the connection has judged it just now.
+  // The node that lost the connection has just authorized the will, so no second check is needed.
   const user = given.moment === 'lost' ? null : box.session.get()!.user
-  fire(draft, box, incarnation, { ...will, user })
+  fire(txn, box, incarnation, { ...will, user })
 }
 
-/** Milliseconds until an announced will that was not confirmed is announced again: its host is gone then. */
+/**
+ * Time in ms after which an unconfirmed will is published again, on the assumption that the publishing node has died.
+ */
 const FIRING_MS = 30_000
 
-/** Announces the will; it stays stored until the command `fired` says that it is out. */
-function fire(draft: Draft, box: Box, incarnation: number, will: StoredWill & Pick<WillEffect, 'user'>): void {
+/** Emits the will for publication. It stays stored until the `fired` command confirms it. */
+function fire(txn: Draft, box: Box, incarnation: number, will: StoredWill & Pick<WillEffect, 'user'>): void {
   const numbers = numbersOf(box, incarnation)
   const number = numbers.next++
   numbers.firing.push(number)
   box.numbers.set(numbers)
-  // Its expiry interval runs from now, when it is published. HLC as in `hlc.ts`, the same on every replica.
-  const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, draft.nowMs * 1_024) }
-  announce(draft, box, { number, message, user: will.user })
-  draft.count.wills++
+  // The message expiry interval starts at publication. The timestamp has the format of `hlc.ts` and is the same on
+  // every replica.
+  const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
+  announce(txn, box, { number, message, user: will.user })
+  txn.count.wills++
 }
 
-function announce(draft: Draft, box: Box, will: Omit<WillEffect, 'type' | 'key'>): void {
+function announce(txn: Draft, box: Box, will: Omit<WillEffect, 'type' | 'key'>): void {
   const { number, message } = will
-  const dueMs = draft.nowMs + FIRING_MS
-  draft.put(firingKey(box.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
-  arm(draft, { dueMs, kind: 'firing', number, start: box.key })
-  draft.effects.push({ type: 'will', key: box.key, ...will })
+  const dueMs = txn.nowMs + FIRING_MS
+  txn.put(firingKey(box.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
+  arm(txn, { dueMs, kind: 'firing', number, start: box.key })
+  txn.effects.push({ type: 'will', key: box.key, ...will })
 }
 
-/** Nobody confirmed in time: again. */
-export function fireAgain(draft: Draft, box: Box, number: number, dueMs: number): void {
-  const stored = draft.get(firingKey(box.key, number))
+/** Emits a will again because its publication was not confirmed in time. */
+export function fireAgain(txn: Draft, box: Box, number: number, dueMs: number): void {
+  const stored = txn.get(firingKey(box.key, number))
   if (stored === undefined) return
   const will = decodeWill(stored)
-  if (will.dueMs === dueMs) announce(draft, box, { number, message: will.message, user: null })
+  if (will.dueMs === dueMs) announce(txn, box, { number, message: will.message, user: null })
 }
 
-/** The will is out. */
-export function fired(draft: Draft, box: Box, number: number): 'done' | 'none' {
+/** Deletes a will whose publication is confirmed. */
+export function fired(txn: Draft, box: Box, number: number): 'done' | 'none' {
   const key = firingKey(box.key, number)
-  const stored = draft.get(key)
+  const stored = txn.get(key)
   if (stored === undefined) return 'none'
-  disarm(draft, { dueMs: decodeWill(stored).dueMs, kind: 'firing', number, start: box.key })
-  draft.delete(key)
+  disarm(txn, { dueMs: decodeWill(stored).dueMs, kind: 'firing', number, start: box.key })
+  txn.delete(key)
   const numbers = box.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
-    // Without a session nothing else needs the numbers: a later one begins above them.
+    // Without a session the numbers are no longer needed, because a later session starts above them.
     const idle = numbers.firing.length === 0 && box.session.get() === null
     box.numbers.set(idle ? null : numbers)
   }
   return 'done'
 }
 
-/** Publish numbers of the client id; a new session goes on above all that were given out before. */
+/** Returns the client id's publish numbers. A new session starts at its incarnation, above all earlier numbers. */
 export function numbersOf(box: Box, incarnation: number): Numbers {
   return box.numbers.get() ?? { next: incarnation, received: [], firing: [] }
 }

@@ -1,11 +1,16 @@
 import { BrokerError } from '../../base/errors.ts'
 import { type Message, messageBytes, readMessage, writeMessage } from '../../base/message.ts'
 
-/** From here on bytes are handed over instead of copied: large buffers are what a garbage collector works for. */
+/**
+ * From this size on, `finish` hands over its buffer instead of copying it, because large allocations drive garbage
+ * collection.
+ */
 const LARGE_BYTES = 16 * 1024
 const NOTHING = Buffer.alloc(0)
 
-/** Builds the bytes of records and entries. Grows by doubling; {@link finish} gives exactly what was written. */
+/**
+ * Encodes records and entries into a buffer that grows by doubling. {@link finish} returns exactly the bytes written.
+ */
 export class Writer {
   #bytes: Buffer
   #at = 0
@@ -29,7 +34,7 @@ export class Writer {
     this.#at = this.#bytes.writeDoubleBE(value, this.#at)
   }
 
-  /** An integer in [0, 2^53): seven bits a byte, the lowest first. */
+  /** Writes an integer in [0, 2^53) with seven bits per byte, least significant first. */
   varint(value: number): void {
     this.#reserve(8)
     let rest = value
@@ -82,7 +87,10 @@ export class Writer {
   }
 }
 
-/** The reverse of {@link Writer}; damaged bytes give STORAGE_FAILED. Byte strings and payloads are views. */
+/**
+ * Decodes the output of {@link Writer}. Throws STORAGE_FAILED on corrupt input. Byte strings and payloads are views,
+ * not copies.
+ */
 export class Reading {
   readonly #bytes: Buffer
   #at: number
@@ -111,7 +119,7 @@ export class Reading {
       value += (byte & 127) * scale
       if (byte < 128) return value
     }
-    throw damaged('a number is too long')
+    throw damaged('a varint is too long')
   }
 
   text(): string {
@@ -133,12 +141,12 @@ export class Reading {
   }
 
   end(): void {
-    if (this.left !== 0) throw damaged(`${this.left} bytes follow its end`)
+    if (this.left !== 0) throw damaged(`it has ${this.left} trailing bytes`)
   }
 
   #take(length: number): number {
     const at = this.#at
-    if (at + length > this.#bytes.length) throw damaged('it is cut short')
+    if (at + length > this.#bytes.length) throw damaged('it is truncated')
     this.#at = at + length
     return at
   }

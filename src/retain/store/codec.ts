@@ -19,29 +19,29 @@ export interface ClearCommand {
   timestamp: number
 }
 
-/** A slice of clearing a tenant: from `from` on, within its subtree. */
+/** One step of clearing a tenant's messages, starting at the key `from`. */
 export interface PurgeCommand {
   type: 'purge'
   from: Uint8Array
   olderThanSeconds: number
 }
 
-/** One entry of the time index is due. */
+/** Expires one entry of the time index. */
 export interface ExpireCommand {
   type: 'expire'
   deadlineMs: number
   key: Uint8Array
 }
 
-/** `usage`: what the tenant has in this range now, as far as it is counted. */
+/** `usage` is the tenant's current usage in this range. It may be incomplete while the usage index is being rebuilt. */
 export type RetainResponse =
   | { type: 'set'; result: RetainResult | 'quota-topics' | 'quota-bytes'; usage: Usage }
-  /** `next`: where to go on, maybe in the next range; null after the tenant's last key. */
+  /** `next` is the key to continue from, which may be in the next range. It is null after the tenant's last key. */
   | { type: 'purge'; cleared: number; next: Uint8Array | null }
   | { type: 'none' }
 
 /**
- * A batch in the log:
+ * Format of a batch in the Raft log:
  *
  *     version u8 | count varint | { op u8 | fields }
  */
@@ -80,7 +80,7 @@ function writeCommand(writer: ByteWriter, command: RetainCommand): void {
   }
 }
 
-/** A timestamp as slots hold it, whatever clock made it. */
+/** Encodes a timestamp as a big-endian float64, as slots do, so that any clock value is preserved exactly. */
 function float(value: number): Uint8Array {
   const bytes = Buffer.allocUnsafe(8)
   bytes.writeDoubleBE(value)
@@ -88,16 +88,16 @@ function float(value: number): Uint8Array {
 }
 
 function readFloat(bytes: Uint8Array): number {
-  if (bytes.length !== 8) throw damaged('a timestamp has another length than 8')
+  if (bytes.length !== 8) throw damaged('a timestamp is not 8 bytes long')
   return Buffer.from(bytes).readDoubleBE()
 }
 
-/** 0 = no limit. */
+/** Writes `limit + 1`, or 0 for no limit. */
 function writeLimit(writer: ByteWriter, limit: number): void {
   writer.varint(limit === Infinity ? 0 : limit + 1)
 }
 
-/** The reverse of {@link encodeCommands}; throws STORAGE_FAILED on bytes that are not a batch. */
+/** Decodes the output of {@link encodeCommands}. Throws STORAGE_FAILED if the bytes are not a valid batch. */
 export function decodeCommands(entry: Uint8Array): RetainCommand[] {
   const reader = new ByteReader(entry)
   const version = reader.u8()
@@ -151,10 +151,13 @@ export function commandBytes(command: RetainCommand): number {
   }
 }
 
-/** Checks what a caller of the client may get wrong; the range takes commands as they are. */
+/** Validates the limits in the client, because the range applies commands without checking them. */
 export function checkLimits({ topicsMax, bytesMax }: RetainLimits): void {
   for (const limit of [topicsMax, bytesMax]) {
     if (limit === Infinity || (Number.isSafeInteger(limit) && limit >= 0)) continue
-    throw new BrokerError('INVALID_ARGUMENT', `Cannot retain a message: a limit of ${limit} is not a whole number`)
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `Cannot retain a message: the limit ${limit} is not a non-negative integer`,
+    )
   }
 }

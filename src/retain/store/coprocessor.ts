@@ -42,27 +42,27 @@ export type RetainQuery =
   | { type: 'usage'; tenant: TenantId }
 
 export type RetainAnswer =
-  /** `next`: where to go on, maybe in the next range; null where nothing more can match. */
+  /** `next` is the key to continue from, which may be in the next range. It is null if nothing more can match. */
   { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
 
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
 
 /**
- * What a query may cost: a step to the next key is 1, a message in the answer 1 more, a seek is {@link SEEK_COST}. On
- * RocksDB a step takes 3 us and a seek 30 us, so that a query ends within about 3 ms, whatever the filter; in memory
- * within 1 ms (bench: `micro/retain`).
+ * Cost budget of a query. Stepping to the next key costs 1, returning a message 1 more, and a seek {@link SEEK_COST}.
+ * On RocksDB a step takes 3 us and a seek 30 us, so a query finishes in about 3 ms for any filter, or in 1 ms in memory
+ * (bench/micro/retain.ts).
  */
 const QUERY_COST_MAX = 1_000
 const MESSAGE_COST = 1
 const SEEK_COST = 12
 const ANSWER_MESSAGES_MAX = 500
 const ANSWER_BYTES_MAX = 1024 * 1024
-/** Slots that one purge command looks at. */
+/** Maximum number of slots that one purge command scans. */
 const PURGE_SLOTS_MAX = 250
 
 /**
- * The logic of `retain` in a range: one slot a topic, decided by the message's timestamp; the later one wins, and of
- * equal ones the later call.
+ * The state machine of a `retain` range. Each topic has one slot. The message with the later timestamp wins, and on a
+ * tie the later command wins.
  */
 export const retainCoprocessor: RetainCoprocessor = {
   service: 'retain',
@@ -79,15 +79,15 @@ export const retainCoprocessor: RetainCoprocessor = {
 }
 
 /**
- * No message is stored as of a time that is still to come, else every later one would lose against it until then. Those of
- * one node keep their order: of equal ones the later call wins.
+ * Clamps future timestamps to the time of the log entry. Otherwise a message from a fast clock would block all later
+ * ones until that time arrives. Messages from one node keep their order, because the later command wins a tie.
  */
 function dated(commands: readonly RetainCommand[], nowMs: number): readonly RetainCommand[] {
   const latest = lastTimestamp(nowMs)
-  const isEarly = (command: RetainCommand) => timestampOf(command) > latest
-  if (!commands.some(isEarly)) return commands
+  const isInFuture = (command: RetainCommand) => timestampOf(command) > latest
+  if (!commands.some(isInFuture)) return commands
   return commands.map((command) => {
-    if (!isEarly(command)) return command
+    if (!isInFuture(command)) return command
     if (command.type === 'set') return { ...command, slot: slotOf(command.slot, latest) }
     return { ...command, timestamp: latest }
   })
@@ -98,24 +98,24 @@ function timestampOf(command: RetainCommand): number {
   return command.type === 'clear' ? command.timestamp : 0
 }
 
-/** One entry on its way through the range. */
+/** Applies the commands of one log entry. */
 class Entry {
   readonly #reader: Reader
   readonly #context: MutateContext
-  readonly #books: Books
+  readonly #usageIndex: Books
   readonly #writes: Write[] = []
-  /** Slots that this entry wrote: the reader does not see them yet. Null = deleted. */
+  /** Slots written by this entry, which the reader does not see yet. Null means deleted. */
   readonly #written = new Map<string, Uint8Array | null>()
 
   constructor(reader: Reader, context: MutateContext) {
     this.#reader = reader
     this.#context = context
-    this.#books = new Books(reader, context.boundary)
+    this.#usageIndex = new Books(reader, context.boundary)
   }
 
   run(commands: readonly RetainCommand[]): Mutation<RetainResponse, Counted> {
     const responses = commands.map((command) => this.#apply(command))
-    const counted = this.#books.finish(this.#writes)
+    const counted = this.#usageIndex.finish(this.#writes)
     return { writes: this.#writes, responses, effects: counted === null ? [] : [counted] }
   }
 
@@ -131,7 +131,7 @@ class Entry {
         this.#expire(command)
         return { type: 'none' }
       case 'rebuild':
-        this.#books.rebuild(this.#readerNow(), this.#writes)
+        this.#usageIndex.rebuild(this.#readerNow(), this.#writes)
         return { type: 'none' }
       default:
         return unreachable(command)
@@ -141,41 +141,44 @@ class Entry {
   #set(command: SetCommand): RetainResponse {
     const { key, slot } = command
     const { timestamp, deadlineMs } = readSlot(slot)
-    // It expired on its way: what it replaces is gone all the same.
+    // The message expired before it was applied, but it still removes the message that it replaces.
     if (deadlineMs <= this.#context.nowMs) return this.#clear({ type: 'clear', key, timestamp })
     const stored = this.#get(key)
-    if (stored !== undefined && readSlot(stored).timestamp > timestamp) return this.#answer(key, 'unchanged')
-    if (this.#books.knows(key)) {
+    if (stored !== undefined && readSlot(stored).timestamp > timestamp) return this.#response(key, 'unchanged')
+    if (this.#usageIndex.knows(key)) {
       const exceeded = this.#exceeded(command, stored)
-      if (exceeded !== null) return this.#answer(key, exceeded)
+      if (exceeded !== null) return this.#response(key, exceeded)
     }
     this.#put(key, stored, slot)
-    return this.#answer(key, 'stored')
+    return this.#response(key, 'stored')
   }
 
   #clear({ key, timestamp }: ClearCommand): RetainResponse {
     const stored = this.#get(key)
-    if (stored === undefined) return this.#answer(key, 'unchanged')
+    if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
-    if (before.timestamp > timestamp) return this.#answer(key, 'unchanged')
-    // Where no books would ever remove a tombstone, none is left.
+    if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
+    // A range without a time index could never expire a tombstone, so it writes none.
     const tombstone =
-      this.#books.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
+      this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)
-    return this.#answer(key, before.message ? 'cleared' : 'unchanged')
+    return this.#response(key, before.message ? 'cleared' : 'unchanged')
   }
 
-  /** A message that takes no more than what it replaces is never refused. */
+  /**
+   * Returns the quota that the command would exceed, or null. A message no larger than the one it replaces is always
+   * accepted.
+   */
   #exceeded({ key, slot, topicsMax, bytesMax }: SetCommand, stored: Uint8Array | undefined) {
     const replaced = stored !== undefined && readSlot(stored).message ? slotBytes(key, stored) : 0
-    const { topics, bytes } = this.#books.usage(key)
+    const { topics, bytes } = this.#usageIndex.usage(key)
     if (replaced === 0 && topics + 1 > topicsMax) return 'quota-topics'
     const added = slotBytes(key, slot) - replaced
     return added > 0 && bytes + added > bytesMax ? 'quota-bytes' : null
   }
 
   #expire({ deadlineMs, key }: ExpireCommand): void {
-    const { start } = this.#books
+    const { start } = this.#usageIndex
     if (start === null) return
     const stored = this.#get(key)
     if (stored !== undefined && readSlot(stored).deadlineMs === deadlineMs && deadlineMs <= this.#context.nowMs) {
@@ -212,8 +215,8 @@ class Entry {
     return { type: 'purge', cleared: keys.length, next }
   }
 
-  #answer(key: Uint8Array, result: Extract<RetainResponse, { type: 'set' }>['result']): RetainResponse {
-    const { topics, bytes } = this.#books.usage(key)
+  #response(key: Uint8Array, result: Extract<RetainResponse, { type: 'set' }>['result']): RetainResponse {
+    const { topics, bytes } = this.#usageIndex.usage(key)
     return { type: 'set', result, usage: { topics, bytes } }
   }
 
@@ -224,12 +227,14 @@ class Entry {
   }
 
   #put(key: Uint8Array, from: Uint8Array | undefined, to: Uint8Array | undefined): void {
-    this.#books.change(key, from, to, this.#writes)
+    this.#usageIndex.change(key, from, to, this.#writes)
     this.#writes.push(to === undefined ? { type: 'delete', key } : { type: 'put', key, value: to })
     this.#written.set(this.#nameOf(key), to ?? null)
   }
 
-  /** A get and the put after it are of the same key. */
+  /**
+   * Returns the key as a string. The last result is cached, because a get is usually followed by a put of the same key.
+   */
   #nameOf(key: Uint8Array): string {
     if (key === this.#named) return this.#name
     this.#named = key
@@ -239,7 +244,7 @@ class Entry {
   #named: Uint8Array | null = null
   #name = ''
 
-  /** Sees what this entry wrote so far: for commands that walk. */
+  /** Returns a reader that also sees this entry's writes so far, for commands that scan. */
   #readerNow(): Reader {
     if (this.#writes.length === 0) return this.#reader
     const overlay = new Overlay(this.#reader)
@@ -309,12 +314,12 @@ function match(request: Extract<RetainQuery, { type: 'match' }>, reader: Reader,
 
 function due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): RetainCommand[] {
   if (needsRebuild(reader, boundary)) return [{ type: 'rebuild' }]
-  const books = booksStart(boundary)
-  if (books === null) return []
+  const indexStart = booksStart(boundary)
+  if (indexStart === null) return []
   const commands: RetainCommand[] = []
-  const cursor = reader.cursor({ start: timeKey(books, 0), end: timeKey(books, Math.floor(nowMs) + 1) })
+  const cursor = reader.cursor({ start: timeKey(indexStart, 0), end: timeKey(indexStart, Math.floor(nowMs) + 1) })
   while (commands.length < limit && cursor.next()) {
-    const { deadlineMs, slotKey } = readTimeKey(books, cursor.key)
+    const { deadlineMs, slotKey } = readTimeKey(indexStart, cursor.key)
     commands.push({ type: 'expire', deadlineMs, key: slotKey })
   }
   cursor.close()
@@ -323,10 +328,10 @@ function due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Re
 
 function nextDueMs(reader: Reader, boundary: Bounds): number | null {
   if (needsRebuild(reader, boundary)) return 0
-  const books = booksStart(boundary)
-  if (books === null) return null
-  const cursor = reader.cursor({ start: timeKey(books, 0), end: timeKey(books, Number.MAX_SAFE_INTEGER) })
-  const next = cursor.next() ? readTimeKey(books, cursor.key).deadlineMs : null
+  const indexStart = booksStart(boundary)
+  if (indexStart === null) return null
+  const cursor = reader.cursor({ start: timeKey(indexStart, 0), end: timeKey(indexStart, Number.MAX_SAFE_INTEGER) })
+  const next = cursor.next() ? readTimeKey(indexStart, cursor.key).deadlineMs : null
   cursor.close()
   return next
 }

@@ -3,8 +3,8 @@ import { hasWildcard } from '../../base/topic.ts'
 import { afterSubtree, levelBytes, tenantStart, topicKey } from './schema.ts'
 
 /**
- * What a key means for a filter: it matches; the one after it may; none before {@link TopicMatcher.target} does;
- * none after it does.
+ * The result of testing a key against a filter. `match`: the key matches. `next`: try the following key. `seek`: skip
+ * to {@link TopicMatcher.target}. `done`: no later key can match.
  */
 export type Verdict = 'match' | 'next' | 'seek' | 'done'
 
@@ -13,23 +13,23 @@ const DOLLAR = 0x24
 const PLUS = null
 
 /**
- * Finds the topics that match a filter by walking their keys in order, and says where to go on: straight to the next
- * level that a literal names, past a subtree that is too deep, past the `$` topics. It keeps nothing of the topics.
+ * Matches a filter against topic keys in sorted order, and tells the cursor where to continue. It seeks directly to
+ * literal levels, and skips subtrees that are too deep and `$` topics. It keeps no topics in memory.
  *
- * It must agree with `topicMatches` of `base/topic.ts`.
+ * It must agree with `topicMatches` in `base/topic.ts`.
  */
 export class TopicMatcher {
-  /** All that can match lies in [start, end). */
+  /** All matching keys lie in [start, end). */
   readonly start: Buffer
   readonly end: Buffer
-  /** After the verdict `seek`. */
+  /** The key to seek to after the verdict `seek`. */
   target: Buffer
   readonly #tenant: Buffer
-  /** Bytes of each level, its end included; null for `+`. */
+  /** The bytes of each filter level including its terminator, or null for `+`. */
   readonly #levels: readonly (Buffer | null)[]
   readonly #subtree: boolean
 
-  /** @param filter valid, not shared */
+  /** @param filter a valid topic filter without a shared subscription prefix */
   constructor(tenant: TenantId, filter: string) {
     const levels = filter.split('/')
     this.#tenant = tenantStart(tenant)
@@ -43,16 +43,16 @@ export class TopicMatcher {
     this.target = this.start
   }
 
-  /** @param key of a slot of the tenant */
+  /** @param key the key of one of the tenant's slots */
   visit(key: Uint8Array): Verdict {
     const levels = this.#levels
     let at = this.#tenant.length
-    // Behind the last level that a `+` took: where the walk may leave a subtree for its sibling.
+    // Offset after the last level that a `+` matched. On a mismatch, the scan skips to the next sibling of that level.
     let siblingAt = -1
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {
       const level = levels[i]!
-      // What is below a topic comes right after it: mostly nothing, so that a seek would be dearer.
+      // A topic's children directly follow it, and most topics have none, so stepping is cheaper than seeking.
       if (at === key.length) return 'next'
       if (level === PLUS) {
         at = key.indexOf(LEVEL_END, at) + 1
@@ -86,7 +86,9 @@ export class TopicMatcher {
   }
 }
 
-/** Compares the level of `key` at `at` with `level`; both end, so that one never runs out within the other. */
+/**
+ * Compares the level of `key` at offset `at` with `level`. Both are terminated, so the loop cannot run past the key.
+ */
 function compareLevel(key: Uint8Array, at: number, level: Buffer): number {
   for (let i = 0; i < level.length; i++) {
     const difference = key[at + i]! - level[i]!

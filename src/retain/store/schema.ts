@@ -4,45 +4,49 @@ import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from
 import type { Bounds } from '../../kv/engine/engine.ts'
 
 /**
- * How retained messages lie in the `retain` family, in the order of topics:
+ * Key layout of the `retain` column family. Messages are sorted by topic:
  *
  *     tenant 0x01 | level 0x01 level 0x01 ...                        -> slot: a message, or a tombstone
- *     start of the range | 0x00 | 0x00                               -> head of the books
- *                        | 0x00 | 0x01 tenant 0x01                   -> usage: what the tenant has in this range
+ *     start of the range | 0x00 | 0x00                               -> head of the usage index
+ *                        | 0x00 | 0x01 tenant 0x01                   -> the tenant's usage in this range
  *                        | 0x00 | 0x02 deadline ms u64 BE | slot key -> (empty)
  *
  *     slot = kind u8 | timestamp f64 BE | deadline ms f64 BE (Infinity: none) | message without its topic
  *
- * Text is UTF-8 without U+0000; its bytes 0x01 and 0x02 are written 0x02 0x02 and 0x02 0x03. So the byte that ends a
- * level is lower than all in levels: a topic comes right before the topics below it, and those before its next sibling.
- * That makes seek-and-skip work.
+ * Strings are UTF-8 without U+0000. The bytes 0x01 and 0x02 are escaped as 0x02 0x02 and 0x02 0x03, so the level
+ * terminator sorts below every byte within a level. A topic is therefore followed by its children and then by its next
+ * sibling, which lets the matcher skip subtrees.
  *
- * The books (counters, time index) must lie in their range and apart from topics: they stand right behind its first
- * key, and no other key holds the byte 0x00. A split leaves them with one half: see `usage-index.ts`.
+ * The usage index (counters and time index) must lie inside its range without colliding with topics. It directly
+ * follows the range's start key, and no other key contains the byte 0x00. After a split it is rebuilt: see
+ * `usage-index.ts`.
  */
 const LEVEL_END = 0x01
-const BOOKS = 0x00
-const BOOK_HEAD = 0x00
-const BOOK_USAGE = 0x01
-const BOOK_TIME = 0x02
+const INDEX = 0x00
+const INDEX_HEAD = 0x00
+const INDEX_USAGE = 0x01
+const INDEX_TIME = 0x02
 
 const KIND_MESSAGE = 1
 const KIND_TOMBSTONE = 2
 const SLOT_HEAD_BYTES = 17
 
-/** What a range remembers of a cleared topic, so that no older message comes back that was on its way, ms. */
+/**
+ * Lifetime of a cleared topic's tombstone, in ms. It prevents an older message that is still in flight from being
+ * stored.
+ */
 export const TOMBSTONE_MS = 30_000
 
 const NO_BYTES = Buffer.alloc(0)
 
 // Slots: keys.
 
-/** The common start of the keys of a tenant; also the first of them. */
+/** The common prefix of a tenant's keys, which is also their inclusive lower bound. */
 export function tenantStart(tenant: TenantId): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01`)
 }
 
-/** The key of a topic, or of the levels of a filter that hold no wildcard. */
+/** Returns the key of a topic, or of the literal prefix of a filter. */
 export function topicKey(tenant: TenantId, topic: string): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01${escaped(topic).replaceAll('/', '\x01')}\x01`)
 }
@@ -60,10 +64,10 @@ export function tenantOf(key: Uint8Array): TenantId {
   return unescaped(asBuffer(key).toString('utf8', 0, tenantLength(key) - 1)) as TenantId
 }
 
-/** Bytes of the tenant in a slot's key, its end included. */
+/** Returns the length of the tenant prefix in a slot key, including its terminator. */
 export function tenantLength(key: Uint8Array): number {
   const end = key.indexOf(LEVEL_END)
-  if (end <= 0 || end === key.length - 1 || key[key.length - 1] !== LEVEL_END) throw damaged('a key names no topic')
+  if (end <= 0 || end === key.length - 1 || key[key.length - 1] !== LEVEL_END) throw damaged('a key contains no topic')
   return end + 1
 }
 
@@ -81,7 +85,7 @@ function unescaped(text: string): string {
   return text.includes('\x02') ? text.replaceAll('\x02\x02', '\x01').replaceAll('\x02\x03', '\x02') : text
 }
 
-/** The first key after all that begin with `prefix`, which ends a tenant or a level. */
+/** Returns the first key after all keys with `prefix`, which must end with a tenant or level terminator. */
 export function afterSubtree(prefix: Uint8Array): Buffer {
   const next = Buffer.from(prefix)
   next[next.length - 1] = LEVEL_END + 1
@@ -101,7 +105,7 @@ export interface Slot {
   deadlineMs: number
 }
 
-/** @param message with its own timestamp and expiry; its topic is in the key */
+/** Encodes a message as a slot value, with its timestamp and expiry. The topic is omitted, because it is in the key. */
 export function messageSlot(message: Message): Buffer {
   const { expirySeconds, timestamp } = message
   const deadlineMs = expirySeconds === NO_EXPIRY ? Infinity : Math.floor(timestamp / 1024) + expirySeconds * 1000
@@ -112,7 +116,9 @@ export function messageSlot(message: Message): Buffer {
   return slot
 }
 
-/** The slot with another timestamp: its message keeps its own, by which it expires. */
+/**
+ * Returns a copy of the slot with a different timestamp. The message inside keeps its original timestamp and expiry.
+ */
 export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   const slot = Buffer.from(value)
   slot.writeDoubleBE(timestamp, 1)
@@ -131,7 +137,7 @@ function writeHead(slot: Buffer, kind: number, timestamp: number, deadlineMs: nu
   slot.writeDoubleBE(deadlineMs, 9)
 }
 
-/** The head of a slot, without reading the message. */
+/** Decodes only the header of a slot. */
 export function readSlot(value: Uint8Array): Slot {
   const bytes = asBuffer(value)
   const kind = bytes[0]
@@ -141,77 +147,86 @@ export function readSlot(value: Uint8Array): Slot {
   return { message: kind === KIND_MESSAGE, timestamp: bytes.readDoubleBE(1), deadlineMs: bytes.readDoubleBE(9) }
 }
 
-/** True for a message that still lives at `nowMs`. */
+/** Whether the slot holds a message that has not expired at `nowMs`. */
 export function isLive(value: Uint8Array, nowMs: number): boolean {
   return value[0] === KIND_MESSAGE && asBuffer(value).readDoubleBE(9) > nowMs
 }
 
-/** A copy: what a cursor shows lasts until its next move. */
+/** Decodes the message from a copy of the value, because a cursor's buffer is valid only until it moves. */
 export function readSlotMessage(key: Uint8Array, value: Uint8Array): Message {
   const message = readMessage(Buffer.from(value.subarray(SLOT_HEAD_BYTES)))
   message.topic = topicOf(key)
   return message
 }
 
-/** What a slot counts against its tenant's quota. */
+/** The size of a slot as charged to its tenant's quota. */
 export function slotBytes(key: Uint8Array, value: Uint8Array): number {
   return key.length + value.length
 }
 
-// Books.
+// Usage index.
 
-/** Where the books of a range begin; null for the odd range that ends before them, which has one topic at most. */
+/**
+ * Returns the key prefix of a range's usage index, or null if the range is too narrow to contain it. Such a range has
+ * at most one topic.
+ */
 export function booksStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
-  const prefix = Buffer.concat([start, Buffer.of(BOOKS)])
+  const prefix = Buffer.concat([start, Buffer.of(INDEX)])
   const { end } = boundary
   if (end === undefined || end.length < prefix.length) return prefix
   return prefix.compare(end, 0, prefix.length) === 0 ? null : prefix
 }
 
-/** Where a key is of somebody's books: the first key behind these books. Null for a slot's key. */
+/**
+ * If `key` belongs to a usage index (of any range), returns the first key after that index. Returns null for a slot
+ * key.
+ */
 export function behindBooks(key: Uint8Array): Buffer | null {
-  const at = key.indexOf(BOOKS)
+  const at = key.indexOf(INDEX)
   if (at < 0) return null
   const behind = Buffer.from(key.subarray(0, at + 1))
-  behind[at] = BOOKS + 1
+  behind[at] = INDEX + 1
   return behind
 }
 
 /**
- * Where a range that is to begin near `key` begins: not among another one's books, which would have no room left behind that
- * one's first key. Null: nowhere near.
+ * Returns a valid split key near `key`, or null if there is none. A split must not fall inside a usage index, because
+ * the left range would lose part of it.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
-  const at = key.indexOf(BOOKS)
+  const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // What is in the time index has a topic, too.
-  const slotKey = key[at + 1] === BOOK_TIME ? key.subarray(at + 10) : NO_BYTES
+  // A time index key ends with a slot key, which is a valid split key.
+  const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }
 
-export function headKey(books: Uint8Array): Buffer {
-  return Buffer.concat([books, Buffer.of(BOOK_HEAD)])
+export function headKey(indexStart: Uint8Array): Buffer {
+  return Buffer.concat([indexStart, Buffer.of(INDEX_HEAD)])
 }
 
-export function usageKey(books: Uint8Array, tenant: Uint8Array): Buffer {
-  return Buffer.concat([books, Buffer.of(BOOK_USAGE), tenant])
+export function usageKey(indexStart: Uint8Array, tenant: Uint8Array): Buffer {
+  return Buffer.concat([indexStart, Buffer.of(INDEX_USAGE), tenant])
 }
 
-/** Of what is due before `deadlineMs`, the end; with a slot's key, its entry. */
-export function timeKey(books: Uint8Array, deadlineMs: number, slotKey: Uint8Array = NO_BYTES): Buffer {
-  const key = Buffer.allocUnsafe(books.length + 9 + slotKey.length)
-  key.set(books)
-  key[books.length] = BOOK_TIME
-  key.writeBigUInt64BE(BigInt(deadlineMs), books.length + 1)
-  key.set(slotKey, books.length + 9)
+/**
+ * Returns the time index key of a slot. Without `slotKey`, returns the exclusive upper bound of the entries due before
+ * `deadlineMs`.
+ */
+export function timeKey(indexStart: Uint8Array, deadlineMs: number, slotKey: Uint8Array = NO_BYTES): Buffer {
+  const key = Buffer.allocUnsafe(indexStart.length + 9 + slotKey.length)
+  key.set(indexStart)
+  key[indexStart.length] = INDEX_TIME
+  key.writeBigUInt64BE(BigInt(deadlineMs), indexStart.length + 1)
+  key.set(slotKey, indexStart.length + 9)
   return key
 }
 
-export function readTimeKey(books: Uint8Array, key: Uint8Array): { deadlineMs: number; slotKey: Buffer } {
+export function readTimeKey(indexStart: Uint8Array, key: Uint8Array): { deadlineMs: number; slotKey: Buffer } {
   const bytes = Buffer.from(key)
-  const at = books.length + 1
-  if (bytes.length <= at + 8) throw damaged('an entry of the time index names no topic')
+  const at = indexStart.length + 1
+  if (bytes.length <= at + 8) throw damaged('a time index entry contains no topic')
   return { deadlineMs: Number(bytes.readBigUInt64BE(at)), slotKey: bytes.subarray(at + 8) }
 }
 

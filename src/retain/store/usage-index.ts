@@ -14,62 +14,64 @@ import {
   usageKey,
 } from './schema.ts'
 
-/** Messages and their bytes. */
+/** A count of retained messages and their total size. */
 export interface Usage {
   topics: number
   bytes: number
 }
 
-/** What an entry has changed in the books: for figures. */
+/** The usage counters after a log entry, emitted as an effect for metrics. */
 export interface Counted {
-  /** All tenants together. */
+  /** The sum over all tenants. */
   total: Usage
-  /** What each one that changed has now, by how its keys begin. */
+  /** The new usage of each tenant that changed, identified by its key prefix. */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
-  /** The books were begun anew: other tenants have nothing in them. */
+  /** True if the index was reset, so tenants that are not listed have no usage. */
   anew: boolean
 }
 
 interface Head {
-  /** End of the range that the books were made for; null = open. */
+  /** The end key of the range that this index was built for, or null if unbounded. */
   end: Uint8Array | null
-  /** The books know the slots before this key; null = all. */
+  /** Rebuild progress: only slots before this key are indexed. Null if the index is complete. */
   position: Uint8Array | null
-  /** All tenants together. */
+  /** The sum over all tenants. */
   total: Usage
 }
 
 interface TenantUsage extends Usage {
-  /** As its keys begin. */
+  /** The tenant's key prefix. */
   tenant: Uint8Array
   changed: boolean
 }
 
 const FORMAT = 1
-/** Slots that one step of a rebuild takes, and bytes of keys that it writes: a step is one command. */
+/** Limits of one rebuild command: slots scanned, and bytes of keys written. */
 const REBUILD_SLOTS_MAX = 1_000
 const REBUILD_BYTES_MAX = 1024 * 1024
 
 /**
- * A range's counters and its time index, as one entry of the log sees and changes them.
+ * A range's usage counters and expiry time index, as read and updated by one log entry.
  *
- * They are made for one boundary. After a split both halves find books that are not theirs (or none): they count and
- * index anew, step by step, while the range serves. Until a rebuild has passed a slot, the slot is not counted, and no
- * quota holds; a message that expires is invisible all the same.
+ * The index is valid for one pair of range boundaries. After a split, both halves rebuild theirs step by step while
+ * they keep serving. A slot that the rebuild has not reached yet is not counted and not subject to quotas. Expired
+ * messages stay invisible regardless.
  */
 export class Books {
-  /** Null where the range has no room for books. */
+  /** The key prefix of the index, or null if the range is too narrow to contain one. */
   readonly start: Buffer | null
   readonly #reader: Reader
   readonly #boundary: Bounds
   #head: Head
-  /** Someone else's books, or none: the first step of a rebuild clears them. */
+  /**
+   * True if the range has data but no index for its current boundaries. The first rebuild step clears any old index.
+   */
   #foreign: boolean
-  /** What the reader shows of these books is deleted by this entry. */
+  /** True if this log entry has deleted the index that the reader still shows. */
   #cleared = false
   #changed = false
-  /** There were none of this range before this entry. */
-  readonly #anew: boolean
+  /** True if the range had no valid index before this log entry. */
+  readonly #isNew: boolean
   readonly #usages = new Map<string, TenantUsage>()
   #last: TenantUsage | null = null
 
@@ -78,25 +80,28 @@ export class Books {
     this.#boundary = boundary
     this.start = booksStart(boundary)
     const stored = readHead(reader, boundary)
-    this.#anew = stored === null
+    this.#isNew = stored === null
     this.#foreign = stored === null && !isEmpty(reader)
     this.#changed = stored === null && !this.#foreign
     this.#head = stored ?? { end: boundary.end ?? null, position: null, total: { topics: 0, bytes: 0 } }
   }
 
-  /** Whether the slot of `key` is in the counters, so that quotas hold for it. */
+  /** Whether the slot of `key` is covered by the counters, so that quotas apply to it. */
   knows(key: Uint8Array): boolean {
     if (this.start === null || this.#foreign) return false
     const { position } = this.#head
     return position === null || compareBytes(key, position) < 0
   }
 
-  /** What the tenant of a slot's key has in this range, as far as it is counted. */
+  /** Returns the counted usage, in this range, of the tenant that owns the slot key. */
   usage(key: Uint8Array): Usage {
     return this.#usageOf(key)
   }
 
-  /** A slot becomes another one; undefined = none. The time index follows by `writes`. */
+  /**
+   * Records that a slot changes from one value to another (undefined means absent). Time index updates are appended to
+   * `writes`.
+   */
   change(key: Uint8Array, from: Uint8Array | undefined, to: Uint8Array | undefined, writes: Write[]): void {
     if (this.start === null) return
     const before = from === undefined ? null : readSlot(from)
@@ -114,8 +119,8 @@ export class Books {
   }
 
   /**
-   * Counts and indexes the next slots; removes books of ranges that are no more.
-   * @param reader sees the writes of the entry so far
+   * Runs one rebuild step: counts and indexes the next slots, and deletes indexes left behind by former ranges.
+   * @param reader must see this log entry's writes so far
    */
   rebuild(reader: Reader, writes: Write[]): void {
     if (this.start === null) return
@@ -136,7 +141,7 @@ export class Books {
         const behind = behindBooks(key)
         slots++
         if (behind !== null) {
-          if (!startsWith(key, this.start)) writes.push(this.#removeBooks(key, behind))
+          if (!startsWith(key, this.start)) writes.push(this.#removeIndex(key, behind))
           found = cursor.seek(behind)
           continue
         }
@@ -152,7 +157,7 @@ export class Books {
     }
   }
 
-  /** Writes the changed books; the counts where these may have changed. */
+  /** Appends the changed counters to `writes`. Returns the new counts, or null if nothing changed. */
   finish(writes: Write[]): Counted | null {
     if (this.start === null) return null
     const tenants = [...this.#usages.values()].filter(({ changed }) => changed)
@@ -161,7 +166,7 @@ export class Books {
       writes.push(topics === 0 ? { type: 'delete', key } : { type: 'put', key, value: encodeUsage({ topics, bytes }) })
     }
     if (this.#changed) writes.push({ type: 'put', key: headKey(this.start), value: encodeHead(this.#head) })
-    return this.#changed ? { total: { ...this.#head.total }, tenants, anew: this.#anew } : null
+    return this.#changed ? { total: { ...this.#head.total }, tenants, anew: this.#isNew } : null
   }
 
   #clear(writes: Write[]): void {
@@ -177,8 +182,8 @@ export class Books {
     this.#head = { end: rangeEnd, position: rangeStart, total: { topics: 0, bytes: 0 } }
   }
 
-  /** Books that a merge, or a split right in them, left behind. */
-  #removeBooks(key: Uint8Array, behind: Buffer): Write {
+  /** Deletes an index left behind by a merge, or by a split that fell inside it. */
+  #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }
   }
 
@@ -199,7 +204,7 @@ export class Books {
   }
 
   #usageOf(key: Uint8Array): TenantUsage {
-    // Mostly one tenant's messages come one after the other.
+    // Fast path: consecutive messages usually belong to the same tenant.
     if (this.#last !== null && startsWith(key, this.#last.tenant)) return this.#last
     const tenant = key.slice(0, tenantLength(key))
     const name = Buffer.from(tenant).toString('latin1')
@@ -215,7 +220,7 @@ export class Books {
   }
 }
 
-/** The head of the books that were made for this boundary; null where there are none. */
+/** Returns the head of the usage index, or null if no index was built for these boundaries. */
 export function readHead(reader: Reader, boundary: Bounds): Head | null {
   const start = booksStart(boundary)
   const stored = start === null ? undefined : reader.get(headKey(start))
@@ -226,14 +231,14 @@ export function readHead(reader: Reader, boundary: Bounds): Head | null {
   return head.end !== null && compareBytes(head.end, end) === 0 ? head : null
 }
 
-/** True where the range has something that no books of its own know. */
+/** Whether the range contains data that its usage index does not cover. */
 export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
   if (booksStart(boundary) === null) return false
   const head = readHead(reader, boundary)
   return head === null ? !isEmpty(reader) : head.position !== null
 }
 
-/** @param tenant its bytes in keys, their end included */
+/** @param tenant the tenant's key prefix, including its terminator */
 export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array): Usage {
   const start = booksStart(boundary)
   const known = start !== null && readHead(reader, boundary) !== null
@@ -241,7 +246,7 @@ export function readUsage(reader: Reader, boundary: Bounds, tenant: Uint8Array):
   return stored === undefined ? { topics: 0, bytes: 0 } : decodeUsage(stored)
 }
 
-/** All that the books of this boundary have counted; null where there are none. A step for each tenant. */
+/** Reads the counters of all tenants, with one cursor step each. Returns null if the range has no valid usage index. */
 export function readCounted(reader: Reader, boundary: Bounds): Counted | null {
   const head = readHead(reader, boundary)
   if (head === null) return null
@@ -297,7 +302,7 @@ export function encodeHead({ end, position, total }: Head): Uint8Array {
 export function decodeHead(value: Uint8Array): Head {
   const reader = new ByteReader(value)
   const format = reader.u8()
-  if (format !== FORMAT) throw damaged(`its books have format ${format}`)
+  if (format !== FORMAT) throw damaged(`the usage index has unknown format ${format}`)
   const flags = reader.u8()
   const total = { topics: reader.varint(), bytes: reader.varint() }
   const end = (flags & 1) === 0 ? null : reader.bytes().slice()

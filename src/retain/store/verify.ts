@@ -20,26 +20,26 @@ import {
 import { needsRebuild, readHead, readUsage, type Usage } from './usage-index.ts'
 
 /**
- * Reads every retained message of a range, and holds the counters and the time index against them. Books that are
- * being rebuilt know a part only, and are not judged.
+ * Reads every retained message of a range and checks the counters and the time index against them. An index that is
+ * being rebuilt is incomplete, so it is not checked.
  */
 export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyReport): void {
-  const books = booksStart(boundary)
+  const indexStart = booksStart(boundary)
   let complete = false
-  attempt(books, report, () => {
-    complete = books !== null && !needsRebuild(reader, boundary)
+  attempt(indexStart, report, () => {
+    complete = indexStart !== null && !needsRebuild(reader, boundary)
   })
-  /** By the tenant's bytes in keys. */
+  /** Usage found in the slots, by tenant key prefix. */
   const usages = new Map<string, Usage>()
   const usageOf = (name: string) => {
     const usage = usages.get(name) ?? { topics: 0, bytes: 0 }
     usages.set(name, usage)
     return usage
   }
-  const counters = complete ? usageKey(books!, new Uint8Array(0)) : null
+  const counters = complete ? usageKey(indexStart!, new Uint8Array(0)) : null
   visitRecords(reader, report, (key, value) => {
     if (behindBooks(key) !== null) {
-      // A tenant of whom nothing is there must not be counted either.
+      // Also check the counters of tenants that have no messages: they must be zero.
       const bytes = Buffer.from(key)
       if (counters !== null && bytes.indexOf(counters) === 0) usageOf(bytes.toString('latin1', counters.length))
       return
@@ -47,10 +47,13 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
     const tenant = tenantOf(key)
     const { message, deadlineMs } = readSlot(value)
     const topic = topicOf(key)
-    demand(isValidTopicName(topic), `"${topic}" is no topic`)
-    demand(compareBytes(topicKey(tenant, topic), key) === 0, 'The key is not the one of its topic')
+    demand(isValidTopicName(topic), `"${topic}" is not a valid topic name`)
+    demand(compareBytes(topicKey(tenant, topic), key) === 0, 'The key does not match the decoded topic')
     if (complete && deadlineMs !== Infinity) {
-      demand(reader.get(timeKey(books!, deadlineMs, key)) !== undefined, 'Its end is not in the time index')
+      demand(
+        reader.get(timeKey(indexStart!, deadlineMs, key)) !== undefined,
+        'Its expiry is missing from the time index',
+      )
     }
     if (!message) return
     readSlotMessage(key, value)
@@ -60,19 +63,24 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
     report.count(tenant, 'retained')
     report.count(tenant, 'retainedBytes', slotBytes(key, value))
   })
-  if (complete) checkBooks(reader, boundary, usages, report)
+  if (complete) checkUsageIndex(reader, boundary, usages, report)
 }
 
-function checkBooks(reader: Reader, boundary: Bounds, usages: ReadonlyMap<string, Usage>, report: VerifyReport): void {
-  const books = booksStart(boundary)!
+function checkUsageIndex(
+  reader: Reader,
+  boundary: Bounds,
+  usages: ReadonlyMap<string, Usage>,
+  report: VerifyReport,
+): void {
+  const indexStart = booksStart(boundary)!
   const total = { topics: 0, bytes: 0 }
   for (const [name, found] of usages) {
     const tenant = Buffer.from(name, 'latin1')
     total.topics += found.topics
     total.bytes += found.bytes
-    attempt(usageKey(books, tenant), report, () => demandSame(readUsage(reader, boundary, tenant), found))
+    attempt(usageKey(indexStart, tenant), report, () => demandSame(readUsage(reader, boundary, tenant), found))
   }
-  attempt(headKey(books), report, () => {
+  attempt(headKey(indexStart), report, () => {
     demandSame(readHead(reader, boundary)?.total ?? { topics: 0, bytes: 0 }, total)
   })
 }
@@ -80,5 +88,5 @@ function checkBooks(reader: Reader, boundary: Bounds, usages: ReadonlyMap<string
 function demandSame(counted: Usage, found: Usage): void {
   const same = counted.topics === found.topics && counted.bytes === found.bytes
   const text = ({ topics, bytes }: Usage) => `${topics} messages of ${bytes} bytes`
-  demand(same, `The books count ${text(counted)}, ${text(found)} are there`)
+  demand(same, `The usage index counts ${text(counted)}, but ${text(found)} are stored`)
 }

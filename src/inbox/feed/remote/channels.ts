@@ -1,26 +1,29 @@
 import { bytesCodec, CHANNEL, type Codec, type MessageChannel, type StreamChannel } from '../../../rpc/index.ts'
 
 export interface FeedRequest {
-  /** Of the stream: the letters that belong to it carry it too. */
+  /** The stream's number. Watch requests carry it too, to identify their stream. */
   number: number
-  /** The newest format of news that the asker reads. */
+  /** The newest update format that the requesting node can read. */
   format: number
 }
 
-/** Number u48 | format u8. Builds that know format 1 alone neither write nor read the last byte. */
+/** Layout: number u48 | format u8. Releases that know only format 1 neither write nor read the last byte. */
 const REQUEST: Codec<FeedRequest> = {
   bytes: () => 7,
   write: (target, offset, { number, format }) => void target.writeUInt8(format, target.writeUIntBE(number, offset, 6)),
   read: (source) => ({ number: source.readUIntBE(0, 6), format: source[6] ?? 1 }),
 }
 
-/** Opened by a node with sessions at each node that leads ranges of theirs. */
+/** The stream of feed updates. A node with sessions opens one to each node that leads any of their ranges. */
 export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
   ...{ type: 'stream', number: CHANNEL.inboxFeed, name: 'inbox-feed', kind: 'deliveries' },
   ...{ request: REQUEST, chunk: bytesCodec },
 }
 
-/** In order with {@link FEED}: a letter never comes before the stream that it names. */
+/**
+ * Carries watch requests and forwarded QoS 0 messages. It is ordered with {@link FEED}, so a request never arrives
+ * before its stream.
+ */
 export const WATCH: MessageChannel<Uint8Array> = {
   ...{ type: 'message', number: CHANNEL.inboxWatch, name: 'inbox-watch', kind: 'deliveries' },
   message: bytesCodec,

@@ -1,13 +1,13 @@
 /**
- * What nodes say to each other about feeds, as bytes. `name` is `nameOf(start)` of an inbox.
+ * Wire format of the feed protocol between nodes. `name` is `nameOf(start)` of an inbox.
  *
- *     letters: format u8 | stream varint | (type u8 | name | fields)...      to a node that leads
- *     news:    format u8 | (type u8 | name | fields)...                      a chunk of the stream back
+ *     requests: format u8 | stream varint | (type u8 | name | fields)...      to the range leader's node
+ *     updates:  format u8 | (type u8 | name | fields)...                      one chunk of the response stream
  *
- * From format 2 of news on, `tail` and `grown` end with the incarnation of their session: they may come when the next session of
- * that name has begun, whose sequences are the same. Format 3 names the attachment as well, where a session is claimed.
+ * From update format 2 on, `tail` and `grown` end with the session's incarnation, because they may arrive after a new
+ * session with the same name and sequences has begun. Format 3 adds the attachment number to `attached`.
  *
- * Hot path: an entry that is pushed is written once, and what several queues get of one message once a chunk.
+ * Hot path: a pushed entry is encoded once, and a message for several queues is written once per chunk.
  */
 import type { Message } from '../../../base/message.ts'
 import type { FeedEntry } from '../../contract.ts'
@@ -16,14 +16,17 @@ import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../store
 import { damaged, Reading, Writer } from '../../store/wire.ts'
 
 export type Letter =
-  /** What happens to the queue, or with a connection to what that member of the group gets, is to be told. */
+  /** Subscribes to the updates of a session's queue or, if `connection` is set, to that group member's assignments. */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
-  /** Entries up to this sequence may be pushed; of later ones it is enough to know that they are there. */
+  /** Entries up to this sequence are sent in full. For later ones, only the new tail is reported. */
   | { type: 'limit'; name: string; upTo: number }
   | PassLetter
 
-/** A QoS 0 message for a session that is thought to be there; `hops`: how often it was sent on already. */
+/**
+ * A QoS 0 message for a session that is believed to be on the receiving node. `hops` counts how often it was already
+ * forwarded.
+ */
 export interface PassLetter {
   type: 'pass'
   name: string
@@ -40,9 +43,9 @@ export interface PassLetter {
 }
 
 export type News =
-  /** From here on everything is told: what was before is to be asked for. */
+  /** All updates are sent from now on. The feed must query the current state to learn of earlier ones. */
   | { type: 'watching'; name: string; connection: string }
-  /** Nothing more is told: this node does not lead the range. */
+  /** No more updates follow, because the sending node does not lead the range. */
   | { type: 'lost'; name: string; connection: string }
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
@@ -50,14 +53,14 @@ export type News =
   | { type: 'attached'; name: string; incarnation: number; connection: string; attachment: number | undefined }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
-const LETTERS_FORMAT = 1
-/** The newest one. A stream has the newest that both its nodes know. */
+const REQUESTS_FORMAT = 1
+/** The newest update format. A stream uses the newest format that both of its nodes support. */
 export const NEWS_FORMAT = 3
-const LETTERS = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
-const NEWS = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
+const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
+const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
-/** Letters of one turn to one node. */
+/** Encodes a batch of requests for one node. */
 export class LetterWriter {
   readonly #writer = new Writer(1_024)
   #empty = true
@@ -66,19 +69,21 @@ export class LetterWriter {
     return this.#empty ? 0 : this.#writer.length
   }
 
-  /** @param stream number of the stream that they belong to; 0 = none */
-  write(stream: number, letter: Letter): void {
+  /** @param stream the number of the stream that the request belongs to, or 0 for none */
+  write(stream: number, request: Letter): void {
     const writer = this.#writer
     if (this.#empty) {
-      writer.u8(LETTERS_FORMAT)
+      writer.u8(REQUESTS_FORMAT)
       writer.varint(stream)
       this.#empty = false
     }
-    writer.u8(LETTERS.indexOf(letter.type === 'pass' && letter.position !== undefined ? 'pass-after' : letter.type))
-    writer.text(letter.name)
-    if (letter.type === 'limit') writer.varint(letter.upTo)
-    else if (letter.type === 'pass') writePass(writer, letter)
-    else writer.text(letter.connection)
+    writer.u8(
+      REQUEST_TYPES.indexOf(request.type === 'pass' && request.position !== undefined ? 'pass-after' : request.type),
+    )
+    writer.text(request.name)
+    if (request.type === 'limit') writer.varint(request.upTo)
+    else if (request.type === 'pass') writePass(writer, request)
+    else writer.text(request.connection)
   }
 
   finish(): Buffer {
@@ -87,8 +92,8 @@ export class LetterWriter {
   }
 }
 
-function writePass(writer: Writer, letter: PassLetter): void {
-  const { incarnation, hops, message, retain, subscriptionIds, position } = letter
+function writePass(writer: Writer, request: PassLetter): void {
+  const { incarnation, hops, message, retain, subscriptionIds, position } = request
   writer.varint(incarnation)
   writer.u8(hops)
   writer.u8(retain ? 1 : 0)
@@ -100,17 +105,17 @@ function writePass(writer: Writer, letter: PassLetter): void {
   writer.varint(position.after)
 }
 
-/** Throws STORAGE_FAILED where they make no sense. */
+/** Decodes a batch of requests. Throws STORAGE_FAILED if it is malformed. */
 export function readLetters(bytes: Uint8Array): { stream: number; letters: Letter[] } {
-  const { reading } = begin(bytes, LETTERS_FORMAT)
+  const { reading } = begin(bytes, REQUESTS_FORMAT)
   const stream = reading.varint()
   const letters: Letter[] = []
-  while (reading.left > 0) letters.push(readLetter(reading))
+  while (reading.left > 0) letters.push(readRequest(reading))
   return { stream, letters }
 }
 
-function readLetter(reading: Reading): Letter {
-  const type = oneOf(LETTERS, reading.u8())
+function readRequest(reading: Reading): Letter {
+  const type = oneOf(REQUEST_TYPES, reading.u8())
   const name = reading.text()
   if (type === 'limit') return { type, name, upTo: reading.varint() }
   if (type !== 'pass' && type !== 'pass-after') return { type, name, connection: reading.text() }
@@ -118,10 +123,10 @@ function readLetter(reading: Reading): Letter {
   const hops = reading.u8()
   const retain = reading.u8() === 1
   const subscriptionIds = readIds(reading)
-  const message = kept(reading.message())
-  const letter: PassLetter = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
-  if (type === 'pass-after') letter.position = { inbox: reading.text(), after: reading.varint() }
-  return letter
+  const message = copyMessage(reading.message())
+  const request: PassLetter = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
+  if (type === 'pass-after') request.position = { inbox: reading.text(), after: reading.varint() }
+  return request
 }
 
 function readIds(reading: Reading): number[] {
@@ -130,7 +135,7 @@ function readIds(reading: Reading): number[] {
   return ids
 }
 
-/** One chunk of news. */
+/** Encodes one chunk of updates. */
 export class NewsWriter {
   readonly #writer = new Writer(4_096)
   readonly #cache = new EntryCache()
@@ -138,7 +143,7 @@ export class NewsWriter {
   #last: Uint8Array | null = null
   #empty = true
 
-  /** @param formatMax the newest that the reader knows */
+  /** @param formatMax the newest format that the receiver supports */
   constructor(formatMax = NEWS_FORMAT) {
     this.#format = Math.min(formatMax, NEWS_FORMAT)
   }
@@ -194,11 +199,11 @@ export class NewsWriter {
   #begin(type: News['type'], name: string): void {
     if (this.#empty) this.#writer.u8(this.#format)
     this.#empty = false
-    this.#writer.u8(NEWS.indexOf(type))
+    this.#writer.u8(UPDATE_TYPES.indexOf(type))
     this.#writer.text(name)
   }
 
-  /** No bytes: the same as those of the entry before. */
+  /** Writes an entry. An empty value means that it has the same bytes as the previous entry. */
   #entry(entry: FeedEntry): void {
     const { sequence, message } = entry
     const value = message === null ? RELEASED_VALUE : this.#cache.encode(message, entry)
@@ -209,17 +214,17 @@ export class NewsWriter {
   }
 }
 
-/** Throws STORAGE_FAILED where they make no sense. */
+/** Decodes a chunk of updates. Throws STORAGE_FAILED if it is malformed. */
 export function readNews(bytes: Uint8Array): News[] {
   const { reading, format } = begin(bytes, NEWS_FORMAT)
   const values: { last: Uint8Array | null } = { last: null }
-  const news: News[] = []
-  while (reading.left > 0) news.push(readOne(reading, format, values))
-  return news
+  const updates: News[] = []
+  while (reading.left > 0) updates.push(readOne(reading, format, values))
+  return updates
 }
 
 function readOne(reading: Reading, format: number, values: { last: Uint8Array | null }): News {
-  const type = oneOf(NEWS, reading.u8())
+  const type = oneOf(UPDATE_TYPES, reading.u8())
   const name = reading.text()
   switch (type) {
     case 'tail':
@@ -245,28 +250,28 @@ function readOne(reading: Reading, format: number, values: { last: Uint8Array | 
 function readEntry(reading: Reading, values: { last: Uint8Array | null }): FeedEntry {
   const sequence = reading.varint()
   const given = reading.bytes()
-  // Out of the link's frame: it may stay for long.
+  // Copy the value out of the network frame, because the entry may be kept for a long time.
   if (given.length > 0) values.last = Buffer.from(given)
   if (values.last === null) throw damaged('an entry has no value')
   const entry = decodeEntry(sequence, 0, false, values.last)
-  if (entry.qos > 2) throw damaged('an entry has no quality of service')
+  if (entry.qos > 2) throw damaged('an entry has an invalid QoS')
   return entry
 }
 
 function begin(bytes: Uint8Array, formatMax: number): { reading: Reading; format: number } {
   const reading = new Reading(bytes)
   const format = reading.u8()
-  if (format < 1 || format > formatMax) throw damaged('it is of another format')
+  if (format < 1 || format > formatMax) throw damaged('it has an unsupported format')
   return { reading, format }
 }
 
 function oneOf<Word>(words: readonly Word[], at: number): Word {
   const word = words[at]
-  if (word === undefined) throw damaged(`there is no kind ${at}`)
+  if (word === undefined) throw damaged(`unknown type code ${at}`)
   return word
 }
 
-/** The message with bytes of its own. */
-function kept(message: Message): Message {
+/** Returns a copy of the message that does not reference the network frame. */
+function copyMessage(message: Message): Message {
   return { ...message, payload: Buffer.from(message.payload), properties: Buffer.from(message.properties) }
 }

@@ -3,16 +3,19 @@ import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { LetterWriter, type PassLetter } from './codec.ts'
 
-/** Letters that are gathered before they leave: of more than one turn where there are so many. */
-const LETTERS_BYTES = 256 * 1024
+/** A node's batch is sent without waiting for the next flush once it reaches this size. */
+const BATCH_BYTES = 256 * 1024
 
-/** Sends QoS 0 messages to the nodes of their sessions, now or never: those between two flushes to one node in one frame. */
+/**
+ * Forwards QoS 0 messages to the nodes of their sessions, without retries. The messages for one node between two
+ * flushes share a frame.
+ */
 export class Passing {
   readonly #peers: Peers
   readonly #refused: (letters: readonly PassLetter[]) => void
   readonly #writers = new Map<HostId, { writer: LetterWriter; letters: PassLetter[] }>()
 
-  /** @param refused letters that a link did not take: their messages are lost */
+  /** @param refused called with the messages that a link did not accept, which are lost */
   constructor(peers: Peers, refused: (letters: readonly PassLetter[]) => void) {
     this.#peers = peers
     this.#refused = refused
@@ -23,14 +26,15 @@ export class Passing {
     return this.#peers.linkState(node, WATCH.kind) !== 'waiting'
   }
 
-  send(node: HostId, letter: PassLetter): void {
-    // A link would keep it until it is open again, and who publishes may be elsewhere by then.
-    if (!this.reaches(node)) return this.#refused([letter])
+  send(node: HostId, message: PassLetter): void {
+    // Drop the message. The link would buffer it until it reconnects, and by then it could arrive after the publisher's
+    // later messages.
+    if (!this.reaches(node)) return this.#refused([message])
     let own = this.#writers.get(node)
     if (own === undefined) this.#writers.set(node, (own = { writer: new LetterWriter(), letters: [] }))
-    own.writer.write(0, letter)
-    own.letters.push(letter)
-    if (own.writer.length >= LETTERS_BYTES) this.#flush(node)
+    own.writer.write(0, message)
+    own.letters.push(message)
+    if (own.writer.length >= BATCH_BYTES) this.#flush(node)
   }
 
   /** Hands all buffered messages to the links. */

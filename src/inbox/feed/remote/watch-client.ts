@@ -5,14 +5,14 @@ import type { InboxRanges, RunningFeed } from '../scheduler.ts'
 import { FEED, WATCH } from './channels.ts'
 import { type Letter, LetterWriter, NEWS_FORMAT, type News, readNews } from './codec.ts'
 
-/** A feed as it is told from elsewhere. */
+/** A feed that can receive its updates from another node. */
 export interface WatchingFeed extends RunningFeed {
   readonly key: Uint8Array
-  /** Of a member of a group; '' = a session's own queue. */
+  /** The connection id for a group member's feed, or '' for a session's own queue. */
   readonly watchedAs: string
-  /** Another node tells of it, and pushes up to its limit. */
+  /** True while another node sends this feed's updates, pushing entries up to the feed's limit. */
   remote: boolean
-  /** Whatever happens from now on is told: what there is already is to be asked for. */
+  /** Called once all further updates are sure to arrive. The feed must then query the current state. */
   heard(): void
 }
 
@@ -20,16 +20,16 @@ export interface FeedWatchesOptions {
   peers: Peers
   ranges: InboxRanges
   clock: Clock
-  /** What happened to an inbox of a feed here. */
-  happened: (news: News) => void
-  /** All of a chunk happened. */
+  /** Called for each update to a local feed's inbox. */
+  happened: (update: News) => void
+  /** Called after the last update of a chunk. */
   done: () => void
 }
 
-/** A place where a feed is told of. */
+/** A feed's subscription to updates from another node. */
 interface Watch {
   feed: WatchingFeed
-  /** Null: nowhere now. */
+  /** Null while the feed has no source. */
   source: Source | null
   finding: boolean
 }
@@ -42,25 +42,25 @@ interface Source {
   letters: LetterWriter
 }
 
-/** What may be under way from one node. */
+/** Flow control window of the stream from one node. */
 const CREDIT_BYTES = 4 * 1024 * 1024
-/** A node that leads says something each second. */
+/** A stream is closed after this much silence. The leader sends a heartbeat every second. */
 const IDLE_MS = 4_000
-/** Until a feed that nobody tells of looks for somebody. */
+/** Delays before a feed without a source looks for the leader: the first attempt, and later ones. */
 const FIND_MS = 50
 const FIND_AGAIN_MS = 500
-/** Letters that are gathered before they leave: of more than one turn where there are so many. */
-const LETTERS_BYTES = 256 * 1024
+/** A batch of requests is sent before the end of the event loop turn once it reaches this size. */
+const BATCH_BYTES = 256 * 1024
 
 /**
- * Where the feeds of this node are told of that have no replica here: by the node that leads the range. A node that
- * breaks off, or leads no more, is replaced by the one that answers a read.
+ * Subscribes the feeds that have no local replica to updates from their range leaders. If a leader's stream breaks or
+ * it loses leadership, a read finds the new leader.
  */
 export class FeedWatches {
   readonly #options: FeedWatchesOptions
   readonly #sources = new Map<HostId, Source>()
   readonly #watches = new Map<WatchingFeed, Watch>()
-  /** By name of the inbox and of who watches: what is told is for these. */
+  /** Watches by inbox name and connection, for dispatching updates. */
   readonly #named = new Map<string, Watch>()
   readonly #unwatch: () => void
   #number = 0
@@ -74,7 +74,7 @@ export class FeedWatches {
     })
   }
 
-  /** Feeds without a replica here. */
+  /** Number of feeds without a local replica. */
   get count(): number {
     return this.#watches.size
   }
@@ -100,7 +100,7 @@ export class FeedWatches {
     this.#write(source, { type: 'unwatch', name: feed.name, connection: feed.watchedAs })
   }
 
-  /** Entries up to this sequence may be pushed. */
+  /** Allows the leader to push entries up to this sequence. */
   limit({ feed, upTo }: { feed: WatchingFeed; upTo: number }): void {
     const source = this.#watches.get(feed)?.source ?? null
     if (source !== null) this.#write(source, { type: 'limit', name: feed.name, upTo })
@@ -144,10 +144,10 @@ export class FeedWatches {
       return
     }
     source.call?.grant(bytes)
-    for (const news of all) {
-      if (news.type === 'watching') this.#watching(source, news)
-      else if (news.type === 'lost') this.#lost(source, news)
-      else this.#options.happened(news)
+    for (const update of all) {
+      if (update.type === 'watching') this.#watching(source, update)
+      else if (update.type === 'lost') this.#lost(source, update)
+      else this.#options.happened(update)
     }
     this.#options.done()
   }
@@ -180,7 +180,7 @@ export class FeedWatches {
     this.#options.clock.after(ms, () => this.#find(watch))
   }
 
-  /** A read goes to whoever leads, and then it is known who that is. */
+  /** Finds the range leader with a query, which updates the range client's leader cache. */
   #find(watch: Watch): void {
     const { key } = watch.feed
     if (this.#gone(watch)) return
@@ -200,9 +200,9 @@ export class FeedWatches {
     return this.#stopped || this.#watches.get(watch.feed) !== watch
   }
 
-  #write(source: Source, letter: Letter): void {
-    source.letters.write(source.number, letter)
-    if (source.letters.length >= LETTERS_BYTES) this.#send(source)
+  #write(source: Source, request: Letter): void {
+    source.letters.write(source.number, request)
+    if (source.letters.length >= BATCH_BYTES) this.#send(source)
     if (this.#planned) return
     this.#planned = true
     this.#options.peers.beforeFrames(() => {

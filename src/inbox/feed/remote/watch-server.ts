@@ -12,47 +12,47 @@ export interface FeedSourceOptions {
   clock: Clock
   /** The ranges that this node's store leads. */
   led: () => readonly RangeDescriptor[]
-  /** A QoS 0 message came for a session that is thought to be here. */
+  /** Called with a forwarded QoS 0 message for a session that is believed to be on this node. */
   passed: (letter: PassLetter) => void
 }
 
-/** What is told of what was applied. */
+/** The effects that are forwarded to feeds on other nodes. */
 export type Told = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
 
-/** What one node wants to hear of one inbox. */
+/** One node's subscription to the updates of one inbox. */
 interface Watch {
   name: string
   key: Uint8Array
-  /** Of a member of the group whose inbox it is; '' = the session's own queue. */
+  /** The connection id of a group member, or '' for a session's own queue. */
   connection: string
   upTo: number
   stream: Stream
 }
 
-/** Bytes that are gathered before they leave: a chunk. */
+/** A chunk is sent before the end of the event loop turn once it reaches this size. */
 const CHUNK_BYTES = 256 * 1024
-/** A node that takes nothing for so long is told that the stream ended. */
+/** A stream is ended if more than this is buffered for a node that is not reading. */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
-/** A stream that has nothing to say says so. Also how often it is looked at who leads. */
+/** Interval of the heartbeats on idle streams, and of the check for lost leadership. */
 const BEAT_MS = 1_000
-/** Watches of one node: more are refused. */
+/** Maximum watches per node. Further requests are rejected. */
 const WATCHES_MAX = 1_000_000
 
 /**
- * Tells other nodes what happens to the inboxes of their sessions, for the ranges that this node leads. Whoever watches
- * asks what is there after it is told that it is watching; so nothing is missed, and what finds no room is told as
- * `watching` once more.
+ * Sends the updates of the ranges that this node leads to the feeds on other nodes. A feed queries the current state
+ * after it receives `watching`, so it misses nothing. If updates are skipped because the stream has no credit,
+ * `watching` is sent again.
  *
- * Hot path: an entry for a session elsewhere is encoded once into the chunk of the turn.
+ * Hot path: an entry for a remote session is encoded once, into the chunk of the current event loop turn.
  */
 export class FeedSource {
-  /** Entries pushed to other nodes; letters that could not be read. */
+  /** Counts of entries pushed to other nodes, and of requests that could not be decoded. */
   pushed = 0
   malformed = 0
   readonly #options: FeedSourceOptions
   readonly #streams = new Map<HostId, Stream>()
   readonly #watches = new Map<string, Watch[]>()
-  /** Of ranges that are watched. */
+  /** Ids of the ranges that have watches. */
   readonly #ranges = new Set<string>()
   #count = 0
   #stopBeat: (() => void) | null = null
@@ -64,12 +64,12 @@ export class FeedSource {
     peers.handleMessages(WATCH, { received: (from, bytes) => this.#received(from, bytes) })
   }
 
-  /** Inboxes that other nodes hear of. */
+  /** Number of watches by other nodes. */
   get watched(): number {
     return this.#count
   }
 
-  /** Something was applied. */
+  /** Forwards an applied effect to the nodes that watch its inbox. */
   tell(effect: Told): void {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
@@ -79,7 +79,7 @@ export class FeedSource {
     }
   }
 
-  /** An entry was applied here as by one that follows. */
+  /** Ends the watches of a range that this node no longer leads. */
   follows(range: RangeDescriptor): void {
     if (this.#ranges.delete(range.id)) this.#lose((key) => within(key, range))
   }
@@ -204,20 +204,20 @@ export class FeedSource {
   }
 }
 
-/** The way to one node. While it takes nothing more, it is only kept of which inboxes there is news. */
+/** The update stream to one node. While it has no credit, it records only which watches have missed updates. */
 class Stream {
   readonly number: number
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
   readonly #writer: NewsWriter
-  /** Of entries that are not pushed: the last one of each. */
+  /** For each inbox, the last entry that was above the feed's limit and therefore not pushed. */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
   #planned = false
   #ended = false
-  #spoke = false
+  #hasSent = false
 
   constructor({ number, format }: FeedRequest, sink: StreamSink<Uint8Array>, peers: Peers) {
     this.number = number
@@ -231,7 +231,7 @@ class Stream {
     this.#wrote()
   }
 
-  /** True where an entry is on its way by that. */
+  /** Writes an update. Returns true if that pushed a queue entry. */
   tell(watch: Watch, effect: Told): boolean {
     if (this.#stalled) {
       this.#missed.add(watch)
@@ -247,7 +247,7 @@ class Stream {
     this.#missed.delete(watch)
   }
 
-  /** There is room again. */
+  /** Resumes the stream when it has credit again. */
   ready(): void {
     if (!this.#stalled) return
     this.#stalled = false
@@ -258,8 +258,8 @@ class Stream {
   }
 
   beat(): void {
-    if (!this.#spoke && !this.#stalled) this.#send()
-    this.#spoke = false
+    if (!this.#hasSent && !this.#stalled) this.#send()
+    this.#hasSent = false
   }
 
   end(): void {
@@ -310,14 +310,17 @@ class Stream {
     if (this.#writer.length > 0) this.#send()
   }
 
-  /** What finds no room is kept as it is, and no more comes to it but who is lost and who is to ask. */
+  /**
+   * Sends the buffered chunk. Without credit the stream stalls: the chunk is kept, and only `lost` and `watching` are
+   * added to it.
+   */
   #send(): void {
     if (this.#ended) return
     if (!this.sink.ready) {
       this.#stalled = true
       return
     }
-    this.#spoke = true
+    this.#hasSent = true
     this.sink.write(this.#writer.finish())
   }
 }
