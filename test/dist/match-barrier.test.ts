@@ -142,7 +142,7 @@ test('what waits too long, or is too much, is refused', async () => {
   await world.run(4_400)
   expect(log).toEqual([])
   await world.run(200)
-  expect(log).toEqual([expect.stringMatching(/^long: Cannot match a publish of tenant "a".*4500 ms/)])
+  expect(log).toEqual([expect.stringMatching(/^long: Cannot route a publish of tenant "a".*4500 ms/)])
   wait(A, 'large', 40 * 1024 * 1024)
   wait(Z, 'larger', 40 * 1024 * 1024)
   expect(log[1]).toMatch(/^larger: .*too many/)
