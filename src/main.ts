@@ -9,14 +9,14 @@ for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'b
 }
 delete process.env.LAUNCHER_FLOCKMQ_VARIABLES
 
-// The reader of a pipe may go away early, as `head` does: nothing is wrong then.
+// A broken pipe is not an error: a reader such as `head` may exit early.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code === 'EPIPE') process.exit(0)
   throw error
 })
 
 const exitCode = await run(process.argv.slice(2))
-// A pipe takes 64 KiB at once: the rest waits for its reader, and would be cut off.
+// A pipe buffers only 64 KiB. Wait for the reader to take the rest, or exiting would truncate the output.
 if (process.stdout.writableLength > 0) await new Promise((resolve) => process.stdout.write('', resolve))
-// Not left to the event loop: after a stop that took too long it still holds what would not end.
+// Exit explicitly: after a shutdown timeout, open handles would keep the event loop running.
 process.exit(exitCode)

@@ -5,12 +5,15 @@ import { CommandError, EXIT } from './exit.ts'
 import { openHttp } from './http.ts'
 import { type NodeFlags, type Target, targetOf } from './target.ts'
 
-/** For what a node knows by itself. */
+/** Timeout for requests that a node answers from its local state. */
 const HTTP_MS_MAX = 5_000
-/** Longer than a node waits for a range: then it says what is wrong with it, and whether a change was made. */
-const ANSWER_MS_MAX = 15_000
+/**
+ * Longer than the node's own timeout for a range, so that the user gets the node's error, which says what is wrong with
+ * the range and whether the change was applied.
+ */
+const RESPONSE_MS_MAX = 15_000
 
-/** What a node's HTTP side answers. */
+/** Fetches a JSON document from the node. Status 503 is accepted, because /readyz returns it with a body. */
 export async function getJson(target: Target, path: string): Promise<unknown> {
   const response = await send(target, { path }, AbortSignal.timeout(HTTP_MS_MAX))
   const text = await readText(response)
@@ -19,30 +22,35 @@ export async function getJson(target: Target, path: string): Promise<unknown> {
 }
 
 export interface NodeRequest {
-  /** What it is asked to do, for the sentence that says that it cannot. */
+  /** The action as a verb phrase, such as `list sessions`. It completes the error message "Cannot ...". */
   to: string
-  /** Below `/api/v1`. */
+  /** Path relative to `/api/v1`. */
   path: string
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
   body?: object
-  /** Default 15,000. */
+  /** Timeout in milliseconds. Default 15,000. */
   msMax?: number
 }
 
-/** Asks the node that the options name. What it refuses, and why, is the failure of the command. */
+/**
+ * Sends an API request to the node that the flags select. An error response fails the command with the API's message.
+ */
 export async function askNode<Answer>(flags: NodeFlags, request: NodeRequest): Promise<Answer> {
   return await askTarget(targetOf(flags), request)
 }
 
 export async function askTarget<Answer>(target: Target, request: NodeRequest): Promise<Answer> {
-  const response = await openAnswer(target, request, AbortSignal.timeout(request.msMax ?? ANSWER_MS_MAX))
+  const response = await openAnswer(target, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
   const answer = parsed(await readText(response).catch((error) => failed(target, request, error)))
-  return (answer as Answer | null) ?? failed(target, request, new Error('its answer is no JSON'))
+  return (answer as Answer | null) ?? failed(target, request, new Error('the response is not JSON'))
 }
 
-/** An answer that is no refusal, to be read until it ends or `signal` says so. */
+/**
+ * Sends an API request and returns the response stream, which is readable until it ends or `signal` aborts. Throws
+ * unless the status is 200.
+ */
 export async function openAnswer(target: Target, request: NodeRequest, signal: AbortSignal): Promise<IncomingMessage> {
-  if (target.api === '') failed(target, request, new Error('it is still starting'))
+  if (target.api === '') failed(target, request, new Error('the node is still starting'))
   const response = await send(target, { ...request, path: `/api/v1${request.path}` }, signal).catch((error) =>
     failed(target, request, error),
   )
@@ -50,17 +58,22 @@ export async function openAnswer(target: Target, request: NodeRequest, signal: A
   if (statusCode === 200) return response
   const { detail } = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
   if (statusCode === 401) {
-    const which = target.pid === null ? 'one by --token-file or FLOCKMQ_API_TOKEN' : 'the api.token that it runs with'
-    failed(target, request, new Error(`it asks for a token; give ${which}`))
+    const which =
+      target.pid === null
+        ? 'pass it with --token-file or FLOCKMQ_API_TOKEN'
+        : 'use the api.token that the node was started with'
+    failed(target, request, new Error(`an API token is required; ${which}`))
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
   throw new CommandError(EXIT.failed, detail)
 }
 
 function failed({ pid, api }: Target, { to }: NodeRequest, cause: Error): never {
-  const whom = pid === null ? 'the node' : `process ${pid}`
+  const recipient = pid === null ? 'the node' : `process ${pid}`
   const where = api === '' ? '' : ` at ${api}`
-  throw new CommandError(EXIT.failed, `Cannot ask ${whom} to ${to}${where}: ${cause.message}`, { cause })
+  throw new CommandError(EXIT.failed, `Cannot ${to}: request to ${recipient}${where} failed: ${cause.message}`, {
+    cause,
+  })
 }
 
 type Sent = Pick<NodeRequest, 'path' | 'method' | 'body'>
@@ -71,7 +84,7 @@ function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent
   return openHttp(api + path, { method, headers, body: body === undefined ? null : JSON.stringify(body), signal, cert })
 }
 
-/** Null: it is no JSON. */
+/** Returns null if the text is not JSON. */
 function parsed(text: string): unknown {
   try {
     return JSON.parse(text)

@@ -1,26 +1,26 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 
-/** The options by which every command learns the configuration. */
+/** Adds the options that select and override the configuration. */
 export function withConfig(command: Command): Command {
   return command
     .addOption(new Option('-c, --config <file>', 'configuration file (also FLOCKMQ_CONFIG)'))
-    .addOption(new Option('--set <key=value>', 'set one key; may be repeated').argParser(collect))
-    .option('--data <folder>', 'data folder, the same as --set node.data=FOLDER')
+    .addOption(new Option('--set <key=value>', 'override a configuration key; may be repeated').argParser(collect))
+    .option('--data <directory>', 'data directory; the same as --set node.data=DIRECTORY')
 }
 
-/** The options by which a command finds the node that it asks: on a data folder, or at an address. */
+/** Adds the options that select the target node, by data directory or by API URL. */
 export function withNode(command: Command): Command {
   return withConfig(command)
-    .option('--api <url>', 'ask the node at this address, not that on a data folder (also FLOCKMQ_API_URL)')
+    .option('--api <url>', 'HTTP API URL of the node, instead of the local node (also FLOCKMQ_API_URL)')
     .option(...TOKEN_FILE)
-    .option('--ca <file>', 'with --api: certificates to trust, instead of those that the system trusts')
+    .option('--ca <file>', 'with --api: CA certificates to trust instead of the system store')
 }
 
-/** No option takes the token itself: other users of the machine see command lines. */
-export const TOKEN_FILE = ['--token-file <file>', 'holds the token of the API (also FLOCKMQ_API_TOKEN)'] as const
+/** There is no option for the token itself, because other users of the machine can see command lines. */
+export const TOKEN_FILE = ['--token-file <file>', 'read the API token from a file (also FLOCKMQ_API_TOKEN)'] as const
 
-/** Of commands that can look again and again. */
-export const WATCH = ['--watch', 'again every second, until Ctrl-C'] as const
+/** The option of commands that can refresh their output. */
+export const WATCH = ['--watch', 'refresh every second until Ctrl-C'] as const
 
 export function collect(value: string, previous: string[] = []): string[] {
   return [...previous, value]
@@ -30,7 +30,8 @@ export function collect(value: string, previous: string[] = []): string[] {
 export function integerFrom(min: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (!Number.isInteger(value) || value < min) throw new InvalidArgumentError(`It must be an integer from ${min}.`)
+    if (!Number.isInteger(value) || value < min)
+      throw new InvalidArgumentError(`It must be an integer of at least ${min}.`)
     return value
   }
 }

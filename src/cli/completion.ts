@@ -3,30 +3,32 @@ import type { Command, Option } from 'commander'
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 export type Shell = (typeof SHELLS)[number]
 
-/** One command, or the program itself, whose path is empty. */
-interface Place {
-  /** Names from the program on, such as `ranges split`. */
+/** A command with its path. The path of the program itself is empty. */
+interface CommandPath {
+  /** Command names separated by spaces, such as `ranges split`. */
   path: string
   command: Command
 }
 
-/** What a shell reads to complete the command line: made from the commands themselves, so that it knows all of them. */
+/** Generates a shell completion script from the command definitions. */
 export function completionScript(program: Command, shell: Shell): string {
-  const places = placesOf(program, '')
-  if (shell === 'fish') return fishScript(places)
-  const bash = bashScript(places)
+  const commandPaths = commandPathsOf(program, '')
+  if (shell === 'fish') return fishScript(commandPaths)
+  const bash = bashScript(commandPaths)
   return shell === 'bash' ? bash : `autoload -U +X bashcompinit && bashcompinit\n${bash}`
 }
 
-function placesOf(command: Command, path: string): Place[] {
-  const below = command.commands.flatMap((each) => placesOf(each, `${path} ${each.name()}`.trim()))
+function commandPathsOf(command: Command, path: string): CommandPath[] {
+  const below = command.commands.flatMap((each) => commandPathsOf(each, `${path} ${each.name()}`.trim()))
   return [{ path, command }, ...below]
 }
 
-/** Words follow the path until one names no command; options may stand between. */
-function bashScript(places: readonly Place[]): string {
-  const paths = places.filter(({ path }) => path !== '').map(({ path }) => quote(path))
-  const words = places.map(({ path, command }) => `    ${quote(path)}) words=${quote(wordsOf(command).join(' '))} ;;`)
+/** The script builds the command path from the typed words that name a subcommand, and skips options between them. */
+function bashScript(commandPaths: readonly CommandPath[]): string {
+  const paths = commandPaths.filter(({ path }) => path !== '').map(({ path }) => quote(path))
+  const words = commandPaths.map(
+    ({ path, command }) => `    ${quote(path)}) words=${quote(wordsOf(command).join(' '))} ;;`,
+  )
   return `_flockmq() {
   local word words path= previous=\${COMP_WORDS[COMP_CWORD-1]}
   for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
@@ -38,7 +40,7 @@ function bashScript(places: readonly Place[]): string {
 ${words.join('\n')}
   esac
   case "$path $previous" in
-${choicesOf(places).join('\n')}
+${choicesOf(commandPaths).join('\n')}
   esac
   COMPREPLY=($(compgen -W "$words" -- "\${COMP_WORDS[COMP_CWORD]}"))
 }
@@ -59,9 +61,9 @@ function argumentsOf({ registeredArguments }: Command): string[] {
   return registeredArguments.flatMap(({ argChoices }) => argChoices ?? [])
 }
 
-/** After an option with a value: its choices, or nothing, so that the shell offers files. */
-function choicesOf(places: readonly Place[]): string[] {
-  return places.flatMap(({ path, command }) =>
+/** Completions after an option that takes a value: its choices, or none so that the shell offers file names. */
+function choicesOf(commandPaths: readonly CommandPath[]): string[] {
+  return commandPaths.flatMap(({ path, command }) =>
     command.options.filter(takesValue).map(({ long, short, argChoices }) => {
       const names = [long, short].filter((name) => name !== undefined)
       const patterns = names.map((name) => quote(`${path} ${name}`))
@@ -70,8 +72,8 @@ function choicesOf(places: readonly Place[]): string[] {
   )
 }
 
-function fishScript(places: readonly Place[]): string {
-  const lines = places.flatMap(({ path, command }) => {
+function fishScript(commandPaths: readonly CommandPath[]): string {
+  const lines = commandPaths.flatMap(({ path, command }) => {
     const head = `complete -c flockmq -n ${quote(`__flockmq_at ${quote(path)}`)}`
     const commands = command.commands.map((each) => `${head} -f -a ${each.name()} -d ${quote(each.description())}`)
     const words = argumentsOf(command).map((each) => `${head} -f -a ${each}`)
@@ -80,7 +82,7 @@ function fishScript(places: readonly Place[]): string {
   return `function __flockmq_at
   set -l path
   for word in (commandline -opc)[2..]
-    contains -- "$path $word" ${places.map(({ path }) => quote(` ${path}`)).join(' ')}; and set path "$path $word"
+    contains -- "$path $word" ${commandPaths.map(({ path }) => quote(` ${path}`)).join(' ')}; and set path "$path $word"
   end
   test "$path" = "$argv[1]"; or test "$path" = " $argv[1]"
 end

@@ -9,21 +9,21 @@ import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import type { Failure } from './report-error.ts'
 
-/** What the detached process tells the one that started it. */
+/** The start-up result that the background process sends to its parent over IPC. */
 export type DaemonMessage = { type: 'ready'; pid: number } | ({ type: 'failed' } & Failure)
 
 const START_SECONDS_MAX = 120
 
-/** Starts a node in a process of its own, waits until it is ready, prints its pid. */
+/** Starts a node in a detached process, waits until it is ready, and prints its pid. */
 export async function startDaemon(flags: ConfigFlags): Promise<number> {
-  // Mistakes that can be seen from here are told on this terminal, before anything is touched.
+  // Check the configuration and the lock first, so that these errors appear on the terminal before anything is spawned.
   const { config } = loadFlags(flags)
   const folder = prepareDataFolder(config.node.data)
   const holder = findHolder(folder)
   if (holder) {
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data folder "${folder}": process ${holder.pid} runs on it; stop that one, or name another with --data`,
+      `Cannot use the data directory "${folder}": it is in use by process ${holder.pid}; stop that process, or choose another directory with --data`,
     )
   }
   const logFile = join(folder, LOG_FILE)
@@ -72,12 +72,15 @@ function waitForMessage(child: ChildProcess, logFile: string): Promise<DaemonMes
     child.once('error', (error) => fail(error.message))
     child.once('exit', (code, signal) => {
       clearTimeout(timer)
-      fail(`the process ended (${signal ?? `exit code ${code}`})`)
+      fail(`the process exited (${signal ?? `exit code ${code}`})`)
     })
   })
 }
 
-/** Tells the process that started this one with `--daemon`; does nothing where there is none, or no longer. */
+/**
+ * Sends the start-up result to the `start --daemon` process that spawned this one. Does nothing if no parent is
+ * connected.
+ */
 export function tellParent(message: DaemonMessage): Promise<void> {
   return new Promise((resolve) => {
     if (!process.send || !process.connected) resolve()

@@ -1,17 +1,17 @@
-/** What the process answers to the shell; printed by `flockmq --help`. */
+/** Process exit codes. `flockmq --help` lists them. */
 export const EXIT = {
   ok: 0,
-  /** The action failed: a taken port, an unwritable folder, a stop that took too long. */
+  /** The command failed, for example on a port in use, an unwritable directory or a shutdown timeout. */
   failed: 1,
-  /** A wrong command line or configuration. Nothing was done. */
+  /** Invalid command line or configuration. Nothing was done. */
   usage: 2,
-  /** No node runs on the data folder that is asked. */
+  /** No running node was found. */
   notRunning: 3,
-  /** It was answered, and not all is well: `flockmq --help` says what that means of each command. */
+  /** The node responded but is not fully healthy. `flockmq --help` gives the meaning for each command. */
   notReady: 4,
 } as const
 
-/** Ends a command with one line on standard error. */
+/** An expected failure: the command prints the message on standard error and exits with `exitCode`. */
 export class CommandError extends Error {
   override name = 'CommandError'
   readonly exitCode: number

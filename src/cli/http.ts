@@ -8,13 +8,16 @@ export interface HttpRequest {
   method: string
   headers: Record<string, string>
   body: string | null
-  /** Ends the answer too. */
+  /** Also aborts reading the response. */
   signal: AbortSignal
-  /** PEM file: the certificate that the node shows, or of who has signed it. */
+  /** PEM file with the node's certificate, or with its CA. */
   cert: string | null
 }
 
-/** Asks a node over HTTP. Over TLS its own certificate is known: it need not be for this address, or of an authority. */
+/**
+ * Sends an HTTP or HTTPS request. If `cert` is the node's own certificate, it is pinned: it need not match the host
+ * name or have a CA.
+ */
 export function openHttp(url: string, { cert, body, ...options }: HttpRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const given = { ...options, path: rawPath(url), agent: false }

@@ -13,7 +13,7 @@ export async function run(args: readonly string[]): Promise<number> {
     }).parseAsync(args, { from: 'user' })
     return exitCode
   } catch (error) {
-    // Commander has printed its own message already; --help and --version end here too.
+    // Commander has already printed its message. It also throws after --help and --version.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage
     const failure = describeFailure(error)
     printFailure(failure.message)

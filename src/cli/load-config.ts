@@ -12,7 +12,7 @@ import { expandHome, readSecretFile, UnresolvedReference } from '../config/refer
 import { memoryBytes } from '../node/memory-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
 
-/** The options by which every command learns the configuration. */
+/** The flags that select and override the configuration. */
 export interface ConfigFlags {
   config?: string
   set?: string[]
@@ -21,12 +21,14 @@ export interface ConfigFlags {
   seed?: string[]
 }
 
-/** The address of a node that runs elsewhere, from the environment. */
+/** Returns the API URL from `FLOCKMQ_API_URL`, or null if it is not set. */
 export function apiUrlOfEnvironment(): string | null {
   return process.env[API_URL_VARIABLE] || null
 }
 
-/** The token for that node. The variables have the names under which a node reads its own token. */
+/**
+ * Returns the API token for a node selected by URL. The variables are the same ones that configure a node's own token.
+ */
 export function apiTokenOfEnvironment(): string | null {
   const { FLOCKMQ_API_TOKEN: token, FLOCKMQ_API_TOKEN_FILE: file } = process.env
   if (token && file) throw new CommandError(EXIT.usage, 'Set only one of FLOCKMQ_API_TOKEN and FLOCKMQ_API_TOKEN_FILE')
@@ -35,7 +37,7 @@ export function apiTokenOfEnvironment(): string | null {
 }
 
 /**
- * The configuration of the command line, the environment and the file.
+ * Loads the configuration from the command line, the environment and the file.
  * @param only see {@link ConfigRequest.only}
  */
 export function loadFlags(flags: ConfigFlags, only?: readonly string[]): LoadedConfig {
@@ -73,7 +75,7 @@ function resolving(variable: string, resolve: () => string): string {
   }
 }
 
-/** The short forms after `--set`, so that they come before it. */
+/** Converts shorthand flags to `--set` settings. They are appended last, so they take precedence. */
 function settingsOf({ set = [], data, seed = [], acceptLoss }: ConfigFlags): string[] {
   const short = data === undefined ? [] : [`node.data=${data}`]
   if (acceptLoss === true) short.push('store.acceptLoss=true')

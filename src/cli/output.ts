@@ -15,16 +15,16 @@ export interface WatchFlags extends ShowFlags {
 const WATCH_MS = 1_000
 const CLEAR_SCREEN = '\x1b[H\x1b[2J'
 
-/** Prints what was found: for people, or as JSON. */
+/** Prints a result as text, or as JSON with `--json`. */
 export function show<Found>(flags: ShowFlags, found: Found, format: (found: Found) => string): number {
   process.stdout.write(flags.json ? formatJson(found, 2) : escapeLines(format(found)))
   return EXIT.ok
 }
 
 /**
- * Prints what `look` finds, and with `watch` again until Ctrl-C: one screen after the other, or a line of JSON each time.
- * Resolves with what was found.
- * @param everyMs between two looks
+ * Fetches and prints a result, and resolves with it. With `--watch`, repeats until Ctrl-C: it redraws the screen, or
+ * prints one JSON line each time.
+ * @param everyMs delay between refreshes
  */
 export async function watch<Found>(
   flags: WatchFlags,

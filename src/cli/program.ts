@@ -22,21 +22,33 @@ import { type ConfigFlags, loadFlags } from './load-config.ts'
 
 const EXIT_CODES = `
 Exit codes:
-  0  done
-  1  failed: a taken port, an unwritable folder, a stop that took too long; check: damage was found
-  2  wrong command line or configuration; nothing was done
-  3  no node runs on the data folder that is asked
-  4  status: the node runs and is not ready; members: it is in no cluster yet; ranges: one has no leader,
-     or there is none yet; explain: some subscriptions may be missing`
+  0  success
+  1  failure, such as a port in use or a shutdown timeout; check: damage was found
+  2  invalid command line or configuration; nothing was done
+  3  no running node was found
+  4  status: the node is not ready; members: it is not in a cluster yet;
+     ranges: a range has no leader, or none exists yet; explain: the list may be incomplete`
 
-/** The command line. `finish` receives the exit code of the command that ran. */
+/** The headings of `flockmq --help` with their commands, in display order. */
+const COMMAND_GROUPS = {
+  'Node:': ['start', 'stop', 'status', 'log-level', 'drain'],
+  'Messages:': ['pub', 'sub', 'retained'],
+  'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
+  'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
+  'Cluster:': ['members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
+  'Offline repair:': ['check', 'recover'],
+  'Configuration and help:': ['config', 'completion', 'help'],
+}
+
+/** Defines the command line. `finish` receives the exit code of the command that ran. */
 export function createProgram(finish: (exitCode: number) => void): Command {
   const program = new Command('flockmq')
     .description('A clustered, multi-tenant MQTT broker (3.1, 3.1.1, 5.0).')
     .version(version(), '-V, --version', 'print the version')
     .helpOption('-h, --help', 'print help')
+    .commandsGroup('Configuration and help:')
     .helpCommand('help [command]', 'print help for a command')
-    .showHelpAfterError('(flockmq --help tells more)')
+    .showHelpAfterError('(run flockmq --help for usage)')
     .exitOverride()
     .addHelpText('after', `${EXIT_CODES}\n${examples('flockmq start', 'flockmq start --help')}`)
   addStart(program, finish)
@@ -53,19 +65,30 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addConfig(program, finish)
   addCompletion(program)
   normalizeFlagValues(program)
+  groupCommands(program)
   return program
+}
+
+/** Commander prints headings and commands in the order of `program.commands`, so this sorts that list as well. */
+function groupCommands(program: Command): void {
+  const order = Object.values(COMMAND_GROUPS).flat()
+  const commands = program.commands as Command[]
+  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))
+  for (const [heading, names] of Object.entries(COMMAND_GROUPS)) {
+    for (const command of commands) if (names.includes(command.name())) command.helpGroup(heading)
+  }
 }
 
 function addStart(program: Command, finish: (exitCode: number) => void): void {
   withConfig(program.command('start'))
-    .description('Run a node: in this terminal, or in the background with --daemon.')
+    .description('Start a node, in the foreground or with --daemon in the background.')
     .addOption(
-      new Option('--seed <host:port>', 'a node to ask at first; may be repeated, instead of cluster.seeds').argParser(
+      new Option('--seed <host:port>', 'node to join through; may be repeated; overrides cluster.seeds').argParser(
         collect,
       ),
     )
-    .option('--daemon', 'run in the background; return when it is ready, and print its pid')
-    .option('--accept-loss', 'start although the disk lost acknowledged writes')
+    .option('--daemon', 'run in the background; wait until the node is ready, then print its pid')
+    .option('--accept-loss', 'start even though the disk has lost acknowledged writes')
     .addHelpText(
       'after',
       examples(
@@ -78,19 +101,19 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
     )
     .action(async (flags: ConfigFlags & { daemon?: boolean }) => {
       if (flags.daemon) finish(await startDaemon(flags))
-      // At once: a log that nobody reads does not hold up a stop.
+      // Exit without flushing standard output, so that a blocked log pipe cannot delay the shutdown.
       else process.exit(await start(flags))
     })
 }
 
 function addControl(program: Command, finish: (exitCode: number) => void): void {
   withConfig(program.command('stop'))
-    .description('Stop the node that runs on a data folder, and wait until it is gone.')
-    .option('--timeout <seconds>', 'how long to wait', integerFrom(1), 30)
+    .description('Stop the node that uses a data directory, and wait for it to exit.')
+    .option('--timeout <seconds>', 'how long to wait for the exit', integerFrom(1), 30)
     .addHelpText('after', examples('flockmq stop', 'flockmq stop --data /var/lib/flockmq --timeout 60'))
     .action(async (flags) => finish(await stop(flags)))
   withNode(program.command('status'))
-    .description('Tell whether a node runs and is ready.')
+    .description('Show whether a node is running and ready.')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -105,7 +128,7 @@ function addControl(program: Command, finish: (exitCode: number) => void): void 
 
 function addMembers(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('members'))
-    .description('List the nodes of the cluster, as one of them sees them.')
+    .description('List the nodes of the cluster and their state.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(
@@ -114,13 +137,13 @@ function addMembers(program: Command, finish: (exitCode: number) => void): void 
     )
     .action(async (flags) => finish(await members(flags)))
   withNode(command.command('show'))
-    .description('Tell of one node: what it is for, who is connected, where it listens, whether it is ready.')
-    .argument('<node>', 'name or id')
+    .description("Show a node's roles, connections, listeners and health.")
+    .argument('<node>', 'node name or id')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq members show n2'))
     .action(async (node, _flags, own: Command) => finish(await showMember(node, own.optsWithGlobals())))
   withNode(program.command('services'))
-    .description('List where each service runs, with its share of the work.')
+    .description('List the instances of each service, with their weight and load.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq services', 'flockmq services --json'))
@@ -130,8 +153,8 @@ function addMembers(program: Command, finish: (exitCode: number) => void): void 
 function addCheck(program: Command, finish: (exitCode: number) => void): void {
   program
     .command('check')
-    .description('Read everything on the data folder of a node that does not run, and tell what is damaged.')
-    .argument('<folder>', 'data folder')
+    .description('Verify the data directory of a stopped node, and report damaged records.')
+    .argument('<directory>', 'data directory')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq check /var/lib/flockmq', 'flockmq check data --json'))
     .action(async (folder, flags) => finish(await check(folder, flags)))
@@ -140,12 +163,12 @@ function addCheck(program: Command, finish: (exitCode: number) => void): void {
 function addPasswd(program: Command, finish: (exitCode: number) => void): void {
   program
     .command('passwd')
-    .description("Add, change or delete a user in a file for plugins.auth: 'file'.")
-    .argument('<file>', 'the file of users; made where it is missing')
-    .argument('<user>', 'user name as at login: NAME, or TENANT/NAME')
-    .option('--tenant <tenant>', 'tenant of the user; then the name may hold any /')
+    .description('Add, update or delete a user in a users file (plugins.auth: file).')
+    .argument('<file>', 'users file; created if it does not exist')
+    .argument('<user>', 'login name: NAME or TENANT/NAME')
+    .option('--tenant <tenant>', 'tenant of the user; the name may then contain /')
     .option('--delete', 'delete the user')
-    .option('--stdin', 'read the password from standard input, up to the end of the line')
+    .option('--stdin', 'read the password from the first line of standard input')
     .addHelpText(
       'after',
       examples('flockmq passwd users.yml alice', 'echo "$PASSWORD" | flockmq passwd users.yml acme/alice --stdin'),
@@ -156,17 +179,17 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
 function addConfig(program: Command, finish: (exitCode: number) => void): void {
   const config = program
     .command('config')
-    .description('Look at the configuration.')
+    .description('Print, check or generate a configuration.')
     .addHelpText('after', examples('flockmq config print', 'flockmq config check -c my.yml'))
   withConfig(config.command('print'))
-    .description('Print the configuration in force, every value with its source. Secrets are masked.')
+    .description('Print the effective configuration with the source of each value. Secrets are masked.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq config print -c my.yml', 'flockmq config print --json'))
     .action((flags: ConfigFlags & { json?: boolean }) => {
       process.stdout.write(printConfig(loadFlags(flags), flags.json ? 'json' : 'yaml'))
     })
   withConfig(config.command('check'))
-    .description('Check the configuration and the files that it names, and report every problem. Starts nothing.')
+    .description('Validate the configuration and the files that it refers to, without starting a node.')
     .option('--no-files', 'skip certificates, users, plugins and the data directory, which may be on another machine')
     .addHelpText('after', examples('flockmq config check -c my.yml', 'flockmq config check -c my.yml --no-files'))
     .action(async (flags) => finish(await configCheck(flags)))
@@ -178,7 +201,7 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
   config
     .command('example')
     .description('Print a commented configuration file with every key.')
-    .option('--cluster', 'for one of three nodes')
+    .option('--cluster', 'print the example for a three-node cluster')
     .addHelpText('after', examples('flockmq config example > my.yml', 'flockmq config example --cluster > node.yml'))
     .action((flags) => void process.stdout.write(exampleFile(flags.cluster ? 'cluster' : 'standalone')))
   config.action(() => {
@@ -190,7 +213,7 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
 function addCompletion(program: Command): void {
   program
     .command('completion')
-    .description('Print a script by which a shell completes commands and options.')
+    .description('Print a shell completion script.')
     .addArgument(new Argument('<shell>').choices(SHELLS))
     .addHelpText(
       'after',

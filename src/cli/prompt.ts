@@ -2,11 +2,15 @@ import { CommandError, EXIT } from './exit.ts'
 
 const CHARACTERS_MAX = 1024
 
-/** Asks on the terminal, without showing what is typed. */
+/** Prompts on the terminal without echoing the input. */
 export async function promptHidden(question: string): Promise<string> {
   const input = process.stdin
-  if (!input.isTTY) throw new CommandError(EXIT.usage, 'There is no terminal to ask for a password: use --stdin')
-  // First of all: what is typed as soon as the question is there must not show.
+  if (!input.isTTY)
+    throw new CommandError(
+      EXIT.usage,
+      'Cannot prompt for a password without a terminal: use --stdin with passwd, or --password-file',
+    )
+  // Turn echo off before printing the prompt, so that input typed right after it is not shown.
   input.setRawMode(true)
   process.stderr.write(question)
   input.setEncoding('utf8')
@@ -37,12 +41,12 @@ async function readUntilEnter(input: NodeJS.ReadStream): Promise<string> {
       settle()
     }
     input.on('data', onData)
-    // A stream that was paused before, by the first of two questions, does not begin again by itself.
+    // An earlier prompt pauses the stream, and adding a listener does not resume it.
     input.resume()
   })
 }
 
-/** The first line of standard input, without its end. */
+/** Reads the first line of standard input, without the line ending. */
 export async function readLineFromStdin(): Promise<string> {
   let text = ''
   process.stdin.setEncoding('utf8')

@@ -1,41 +1,45 @@
-/** `pub` and `sub` for whoever has a token of the API, and is no MQTT client. */
+/** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 import type { Readable } from 'node:stream'
 import type { GivenMessage, ShownMessage } from '../admin/messages/dto.ts'
 import type { Published } from '../admin/messages/publisher.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { askTarget, openAnswer } from './api-client.ts'
 import type { ClientFlags } from './client/connect.ts'
+import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
-import { apiUrlOf, type Target, targetOf } from './target.ts'
+import { apiUrlOf, type Target } from './target.ts'
 import { tenantPath } from './tenant-option.ts'
 
-const OF_CLIENTS = [
+const MQTT_ONLY_FLAGS = [
   ...['url', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],
   ...['willTopic', 'willMessage', 'willQos', 'willRetain'],
 ] as const satisfies (keyof ClientFlags)[]
 
-/** A tenant on a node. */
+/** The target node and the API path of the tenant. */
 export interface ApiPlace {
   target: Target
   path: string
 }
 
-/** Null: the command is to be an MQTT client. */
-export function apiPlaceOf(flags: ClientFlags): ApiPlace | null {
+/** Returns null if the command should connect over MQTT instead of the API. */
+export async function apiPlaceOf(flags: ClientFlags): Promise<ApiPlace | null> {
   if (flags.api === undefined && (flags.url !== undefined || apiUrlOf(flags) === null)) return null
-  const wrong = OF_CLIENTS.find((name) => flags[name] !== undefined)
-  if (wrong === undefined) return { target: targetOf(flags), path: tenantPath(flags.tenant ?? DEFAULT_TENANT) }
+  const wrong = MQTT_ONLY_FLAGS.find((name) => flags[name] !== undefined)
+  if (wrong === undefined) return { target: await findTarget(flags), path: tenantPath(flags.tenant ?? DEFAULT_TENANT) }
   const option = wrong.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`)
-  throw new CommandError(EXIT.usage, `--${option} is for an MQTT client: it does not go with --api or FLOCKMQ_API_URL`)
+  throw new CommandError(
+    EXIT.usage,
+    `--${option} applies only to MQTT connections: it cannot be used with --api or FLOCKMQ_API_URL`,
+  )
 }
 
-/** Resolves with the reason code of a PUBACK; a refusal is the failure of the command. */
+/** Resolves with the PUBACK reason code. An error response fails the command. */
 export async function publishOverApi({ target, path }: ApiPlace, body: GivenMessage): Promise<number> {
   const request = { to: 'publish', path: `${path}/publish`, method: 'POST', body } as const
   return (await askTarget<Published>(target, request)).reasonCode
 }
 
-/** Messages as they are published. Ends when `signal` says so; that the node ends it is a failure. */
+/** Yields messages as they are published, until `signal` aborts. Throws if the node closes the stream. */
 export async function* readOverApi(
   { target, path }: ApiPlace,
   { filters, retained }: { filters: readonly string[]; retained: boolean },
@@ -47,16 +51,17 @@ export async function* readOverApi(
     const input = await openAnswer(target, { to: 'show messages', path: `${path}/messages?${query}` }, signal)
     for await (const { event, data } of eventsOf(input)) {
       if (event === 'message' || event === 'retained') yield data
-      else if (event === 'dropped') process.stderr.write(`${data.count} messages were left out: there were too many\n`)
+      else if (event === 'dropped')
+        process.stderr.write(`${data.count} messages were dropped: they arrived faster than they were read\n`)
       else if (data.error !== undefined) throw new CommandError(EXIT.failed, data.error)
     }
   } catch (error) {
     if (error instanceof CommandError && !signal.aborted) throw error
   }
-  if (!signal.aborted) throw new CommandError(EXIT.failed, `The node at ${target.api} tells no more messages`)
+  if (!signal.aborted) throw new CommandError(EXIT.failed, `The node at ${target.api} closed the message stream`)
 }
 
-/** Server-sent events, as a node writes them: a name, and one line of JSON. */
+/** Parses the server-sent events that a node writes: an event name and one line of JSON each. */
 async function* eventsOf(input: Readable) {
   let rest = ''
   for await (const chunk of input.setEncoding('utf8')) {

@@ -4,11 +4,11 @@ import { CommandError, EXIT } from './exit.ts'
 
 export interface Failure {
   exitCode: number
-  /** For standard error: one line, or one for each mistake in a configuration. */
+  /** Text for standard error: one line, or one line per configuration error. */
   message: string
 }
 
-/** What to tell the user of an error: expected ones in one line, ours with their stack. */
+/** Converts an error into an exit code and a message: one line for an expected error, the stack trace for a bug. */
 export function describeFailure(error: unknown): Failure {
   if (error instanceof CommandError) return { exitCode: error.exitCode, message: error.message }
   if (error instanceof BrokerError) return { exitCode: EXIT.failed, message: error.message }
@@ -22,15 +22,15 @@ export function describeFailure(error: unknown): Failure {
 
 function listenReason(code: string | undefined): string {
   const reasons: Record<string, string> = {
-    EADDRINUSE: 'another process uses it',
-    EACCES: 'this user may not; ports below 1024 need a privilege',
-    EADDRNOTAVAIL: 'this machine has no such address',
-    ENOTFOUND: 'there is no such host name',
+    EADDRINUSE: 'the address is already in use',
+    EACCES: 'permission denied; ports below 1024 require privileges',
+    EADDRNOTAVAIL: 'the address is not available on this machine',
+    ENOTFOUND: 'host name not found',
   }
   return reasons[code ?? ''] ?? String(code)
 }
 
-/** Prefixes every line, so that it is clear who speaks when several programs share a terminal. */
+/** Prints to standard error. Each line is prefixed with `flockmq:`, for terminals that several programs share. */
 export function printFailure(message: string): void {
   process.stderr.write(
     message

@@ -1,19 +1,21 @@
 import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 
-/** Columns as wide as their longest cell; `right`: columns of figures. */
+/**
+ * Formats rows as aligned columns. The first row is the header, and `right` holds the titles of right-aligned columns.
+ */
 export function formatTable(texts: readonly string[][], right: ReadonlySet<string> = new Set()): string {
   const rows = texts.map((cells) => cells.map(escapeText))
   const widths = rows[0]!.map((_, column) => rows.reduce((most, cells) => Math.max(most, cells[column]!.length), 0))
-  const figures = rows[0]!.map((title) => right.has(title))
+  const alignRight = rows[0]!.map((title) => right.has(title))
   const lines = rows.map((cells) =>
     cells
-      .map((cell, column) => (figures[column] ? cell.padStart(widths[column]!) : cell.padEnd(widths[column]!)))
+      .map((cell, column) => (alignRight[column] ? cell.padStart(widths[column]!) : cell.padEnd(widths[column]!)))
       .join('  '),
   )
   return lines.map((line) => `${line.trimEnd()}\n`).join('')
 }
 
-/** Such as `512 B`, `3.4 MiB`. */
+/** Formats a size, such as `512 B` or `3.4 MiB`. */
 export function formatBytes(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   let value = bytes
@@ -25,7 +27,7 @@ export function formatBytes(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
 }
 
-/** The largest two units: `3d4h`, `2m10s`, `7s`. */
+/** Formats a duration in its two largest units: `3d4h`, `2m10s`, `7s`. */
 export function formatAge(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1000))
   const parts = [
@@ -42,12 +44,12 @@ export function formatAge(ms: number): string {
     .join('')
 }
 
-/** A text on a line of its own. */
+/** Escapes control characters and appends a line feed. */
 export function formatLine(text: string): string {
   return `${escapeText(text)}\n`
 }
 
-/** A value as JSON that is safe to print, with a line feed at its end. */
+/** Formats a value as JSON with control characters escaped, and appends a line feed. */
 export function formatJson(value: unknown, indent = 0): string {
   return `${escapeJson(JSON.stringify(value, null, indent))}\n`
 }

@@ -7,28 +7,31 @@ import { apiTokens } from '../node/options.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags } from './load-config.ts'
 
-/** The options by which a command finds the node that it asks. */
+/** The flags that select the target node. */
 export interface NodeFlags extends ConfigFlags {
-  /** Its address; true, of `pub` and `sub`: wherever it is found without. */
+  /** API URL. `pub` and `sub` also allow a bare `--api` (true), which selects the node as the other commands do. */
   api?: string | true
   tokenFile?: string
   ca?: string
 }
 
-/** The node that a command asks. */
+/** The node that a command sends its API requests to. */
 export interface Target {
-  /** Without a slash at its end; empty: it is still starting. */
+  /** API URL without a trailing slash. Empty while the node is starting. */
   api: string
-  /** Null: it was named by its address. */
+  /** Null if the node was selected by URL. */
   pid: number | null
   token: string | null
-  /** PEM file to trust, instead of those that the system trusts. */
+  /** PEM file to trust instead of the system's certificates. */
   cert: string | null
 }
 
 const TOKEN_FILE_BYTES_MAX = 64 * 1024
 
-/** The one at an address, or on the data folder. What a configuration holds of tokens goes to the latter alone. */
+/**
+ * Selects the node by URL, or else by data directory. A token from the configuration is never sent to a node selected
+ * by URL.
+ */
 export function targetOf(flags: NodeFlags): Target {
   const given = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
   const url = apiUrlOf(flags)
@@ -40,21 +43,23 @@ export function targetOf(flags: NodeFlags): Target {
   return { api, pid, token: given ?? tokenOf(config), cert: config.api.tls.cert }
 }
 
-/** Null: the node on the data folder is meant. One that the command line names comes before that of the environment. */
+/**
+ * Returns the API URL, or null if the node is selected by data directory. `--data` and `-c` override `FLOCKMQ_API_URL`.
+ */
 export function apiUrlOf({ api, data, config }: NodeFlags): string | null {
   if (typeof api === 'string') return api
   return data === undefined && config === undefined ? apiUrlOfEnvironment() : null
 }
 
-/** The process that runs on the data folder. */
+/** Returns the process that holds the data directory. Throws if there is none. */
 export function requireHolder(data: string): Holder {
   const holder = findHolder(resolve(data))
   if (holder) return holder
-  const text = `No flockmq runs on the data folder "${resolve(data)}": name its own with --data or -c`
+  const text = `No node is running on the data directory "${resolve(data)}": select the node with --data or -c`
   throw new CommandError(EXIT.notRunning, text)
 }
 
-/** The token of the configuration that may do most, over all tenants; null: there is none. */
+/** Returns the most privileged configured token that is not limited to a tenant, or null if there is none. */
 function tokenOf(config: Config): string | null {
   const most = apiTokens(config)
     .filter(({ tenant }) => tenant === null)
@@ -62,18 +67,18 @@ function tokenOf(config: Config): string | null {
   return most[0]?.token ?? null
 }
 
-/** What is wrong is not repeated: it may hold a secret. */
+/** Validates an API URL. The error does not repeat the URL, which may contain a secret. */
 function checkedUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url !== null && /^https?:$/.test(url.protocol) && url.username + url.password + url.search === '') {
     return url.origin + url.pathname.replace(/\/+$/, '')
   }
   const wanted = 'such as https://n1.example:8091, without a user or a query'
-  throw new CommandError(EXIT.usage, `--api or FLOCKMQ_API_URL must be the address of a node, ${wanted}`)
+  throw new CommandError(EXIT.usage, `--api or FLOCKMQ_API_URL must be the HTTP address of a node, ${wanted}`)
 }
 
-/** The path is not repeated: it may be the token itself, given by mistake. */
-function readToken(path: string): string {
+/** Reads a token file. The error does not repeat the path, which may be the token itself, passed by mistake. */
+export function readToken(path: string): string {
   try {
     return readTextFileSync(path, TOKEN_FILE_BYTES_MAX).trim()
   } catch (error) {

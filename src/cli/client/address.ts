@@ -7,46 +7,44 @@ import { CommandError, EXIT } from '../exit.ts'
 
 const CONNECT_MS_MAX = 10_000
 
-/** Scheme -> the port where the URL names none. */
+/** Default port of each URL scheme. */
 const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
 
 export interface TlsFlags {
-  /** File of certificates to trust, instead of the system's. */
+  /** CA file to trust instead of the system's certificates. */
   ca?: string
   cert?: string
   key?: string
-  /** Any certificate is taken. */
+  /** Skips verification of the broker's certificate. */
   insecure?: boolean
 }
 
-/** `mqtt://127.0.0.1:1883`, or `mqtt+unix:///run/flockmq.sock`. */
+/** Parses a broker URL such as `mqtt://127.0.0.1:1883` or `mqtt+unix:///run/flockmq.sock`. */
 export function parseAddress(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url !== null && (url.protocol in PORTS || url.protocol === 'mqtt+unix:')) return url
   const known = [...Object.keys(PORTS), 'mqtt+unix:'].map((scheme) => `${scheme}//`).join(', ')
-  throw new CommandError(EXIT.usage, `"${text}" is no address of a broker: it begins with one of ${known}`)
+  throw new CommandError(EXIT.usage, `Invalid broker URL "${text}": it must start with one of ${known}`)
 }
 
-/** An open connection to the broker; fails in one line that says why. */
+/** Connects to the broker. Throws a {@link CommandError} with a one-line reason on failure. */
 export async function openSocket(url: URL, flags: TlsFlags): Promise<Duplex> {
-  const { socket, opened } = await begin(url, flags)
+  const { socket, opened } = await startConnecting(url, flags)
   const signal = AbortSignal.timeout(CONNECT_MS_MAX)
   try {
     await once(socket, opened, { signal })
     return socket
   } catch (error) {
     socket.destroy()
-    const why = signal.aborted
-      ? `no answer within ${CONNECT_MS_MAX / 1000} s`
-      : reasonOf(error as NodeJS.ErrnoException)
+    const why = signal.aborted ? `timed out after ${CONNECT_MS_MAX / 1000} s` : reasonOf(error as NodeJS.ErrnoException)
     throw new CommandError(EXIT.failed, `Cannot connect to ${url.protocol}//${url.host}${url.pathname}: ${why}`, {
       cause: error,
     })
   }
 }
 
-/** `opened`: the event after which it may be written to. */
-async function begin(url: URL, flags: TlsFlags): Promise<{ socket: Duplex; opened: string }> {
+/** Starts connecting. `opened` is the name of the event that the socket emits once it is writable. */
+async function startConnecting(url: URL, flags: TlsFlags): Promise<{ socket: Duplex; opened: string }> {
   const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
   const port = Number(url.port) || PORTS[url.protocol]!
   if (url.protocol === 'mqtt+unix:')
@@ -85,14 +83,13 @@ function read(file: string): Buffer {
 }
 
 const REASONS: Readonly<Record<string, string>> = {
-  ECONNREFUSED: 'nothing listens there; is the broker running?',
-  ENOTFOUND: 'there is no such host name',
-  ENOENT: 'there is no such socket',
-  ECONNRESET: 'it was closed at once; is it a port for TLS, or another program?',
-  DEPTH_ZERO_SELF_SIGNED_CERT: 'its certificate is self-signed; give it with --ca',
-  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is signed by nobody whom this machine trusts; give the signer with --ca',
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    'its certificate is signed by nobody whom this machine trusts; give the signer with --ca',
+  ECONNREFUSED: 'connection refused; is the broker running?',
+  ENOTFOUND: 'host name not found',
+  ENOENT: 'socket file not found',
+  ECONNRESET: 'connection reset; check that this is an MQTT port, and whether it requires TLS',
+  DEPTH_ZERO_SELF_SIGNED_CERT: "the broker's certificate is self-signed; pass it with --ca",
+  SELF_SIGNED_CERT_IN_CHAIN: "the broker's certificate is signed by an untrusted CA; pass the CA with --ca",
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: "the broker's certificate is signed by an untrusted CA; pass the CA with --ca",
 }
 
 function reasonOf(error: NodeJS.ErrnoException): string {

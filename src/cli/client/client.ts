@@ -18,50 +18,56 @@ import {
 } from '../../mqtt/codec/index.ts'
 import { CommandError, EXIT } from '../exit.ts'
 
-/** The largest that any tenant may allow. */
+/** The largest packet size that a tenant can be configured to allow. */
 const PACKET_BYTES_MAX = 16 * 1024 * 1024
 const CONNACK_MS_MAX = 10_000
-/** For a broker to close the connection after DISCONNECT. */
+/** How long to wait for the broker to close the connection after DISCONNECT. */
 const END_MS_MAX = 1_000
 const PACKET_IDS = 65_535
-/** Keys of what waits for CONNACK and PINGRESP: no packet has such an id. */
+/** Pseudo packet ids under which CONNECT and PINGREQ wait for their responses. Neither is a valid packet id. */
 const CONNECTING = 0
 const PINGING = -1
 
-/** What answers a packet of ours: most carry its id. */
-type Answer = Connack | Ack | Suback | Ping
+/** The broker's response to a packet from this client. */
+type Response = Connack | Ack | Suback | Ping
 
-/** Gets each message before it is acknowledged, one of QoS 2 once. False: no more, what follows stays with the broker. */
+/**
+ * Receives each message before it is acknowledged; a QoS 2 message is passed only once. Return false to stop: later
+ * messages are not acknowledged, so the broker keeps them.
+ */
 export type Take = (message: Publish) => boolean
 
-interface Waiting {
-  resolve(answer: Answer): void
+interface PendingRequest {
+  resolve(answer: Response): void
   reject(error: Error): void
 }
 
-/** One connection to a broker, as an MQTT 5 client. */
+/**
+ * A minimal MQTT 5 client for `pub` and `sub`: one connection, without reconnect. It uses the broker's own codec, and
+ * so loads in a tenth of the time that a client library takes.
+ */
 export class MqttClient {
-  /** Resolves when the connection has ended: null where it was asked to, else why. */
+  /** Resolves when the connection closes: with null after {@link end}, otherwise with the error. */
   readonly ended: Promise<CommandError | null>
   readonly #socket: Duplex
-  readonly #take: Take
+  readonly #onMessage: Take
   readonly #reader = new FrameReader(PACKET_BYTES_MAX)
-  readonly #waiting = new Map<number, Waiting>()
-  /** QoS 2 messages that came and are not released yet. */
+  readonly #pending = new Map<number, PendingRequest>()
+  /** Packet ids of received QoS 2 messages that await PUBREL. */
   readonly #received = new Set<number>()
   #inFlightMax = PACKET_IDS
   #packetId = 0
   #failure: CommandError | null = null
-  #leaving = false
-  #enough = false
-  #heard = true
+  #disconnecting = false
+  #stoppedReceiving = false
+  #receivedSincePing = true
   #timer: NodeJS.Timeout | undefined
   #wake: () => void = () => {}
 
-  /** On an open socket; begin with {@link connect}. */
+  /** Takes an open socket. Call {@link connect} next. */
   constructor(socket: Duplex, take: Take) {
     this.#socket = socket
-    this.#take = take
+    this.#onMessage = take
     this.ended = new Promise((resolve) => {
       socket.once('close', () => resolve(this.#closed()))
     })
@@ -71,24 +77,24 @@ export class MqttClient {
   }
 
   async connect(packet: Connect): Promise<Connack> {
-    this.#timer = setTimeout(() => this.#fail('The broker does not answer: does it speak MQTT there?'), CONNACK_MS_MAX)
-    const connack = (await this.#ask(CONNECTING, packet)) as Connack
+    this.#timer = setTimeout(() => this.#fail('Timed out waiting for CONNACK: is this an MQTT port?'), CONNACK_MS_MAX)
+    const connack = (await this.#request(CONNECTING, packet)) as Connack
     clearTimeout(this.#timer)
     const { reasonCode, properties } = connack
     if (reasonCode !== REASON.SUCCESS) {
       this.#socket.destroy()
       const { reasonString, serverReference } = properties
-      const elsewhere = serverReference === undefined ? '' : `; it names ${serverReference}`
-      throw failure(`The broker refuses the connection: ${describe(reasonCode, reasonString)}${elsewhere}`)
+      const elsewhere = serverReference === undefined ? '' : `; server reference: ${serverReference}`
+      throw failure(`The broker refused the connection: ${describe(reasonCode, reasonString)}${elsewhere}`)
     }
     this.#inFlightMax = properties.receiveMaximum ?? PACKET_IDS
     this.#keepAlive(properties.serverKeepAlive ?? packet.keepAliveSeconds)
     return connack
   }
 
-  /** Resolves once there is room for another {@link publish}. */
+  /** Resolves once the broker's Receive Maximum and the socket buffer allow another {@link publish}. */
   async ready(): Promise<void> {
-    const isFull = () => this.#waiting.size >= this.#inFlightMax || this.#socket.writableNeedDrain
+    const isFull = () => this.#pending.size >= this.#inFlightMax || this.#socket.writableNeedDrain
     while (!this.#socket.destroyed && isFull()) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve
@@ -96,7 +102,7 @@ export class MqttClient {
     }
   }
 
-  /** Resolves with the reason code of the answer, or at once with QoS 0. */
+  /** Resolves with the reason code of the acknowledgement, or immediately for QoS 0. */
   async publish(message: Pick<Publish, 'topic' | 'payload' | 'qos' | 'retain' | 'properties'>): Promise<number> {
     const packet: Publish = { ...message, type: 'publish', dup: false, packetId: 0 }
     if (packet.qos === 0) {
@@ -105,30 +111,33 @@ export class MqttClient {
     }
     packet.packetId = this.#nextPacketId()
     const { packetId } = packet
-    const answer = await this.#ask(packetId, packet)
+    const answer = await this.#request(packetId, packet)
     const reasonCode = 'reasonCode' in answer ? answer.reasonCode : REASON.PROTOCOL_ERROR
     if (answer.type === 'pubrec' && reasonCode < 0x80) {
-      await this.#ask(packetId, { type: 'pubrel', packetId, reasonCode: REASON.SUCCESS, properties: {} })
+      await this.#request(packetId, { type: 'pubrel', packetId, reasonCode: REASON.SUCCESS, properties: {} })
     }
     return reasonCode
   }
 
-  /** Resolves with a reason code for each. */
+  /** Resolves with one SUBACK reason code per subscription. */
   async subscribe(subscriptions: Subscription[]): Promise<number[]> {
     const packetId = this.#nextPacketId()
-    const answer = await this.#ask(packetId, { type: 'subscribe', packetId, subscriptions, properties: {} })
+    const answer = await this.#request(packetId, { type: 'subscribe', packetId, subscriptions, properties: {} })
     return (answer as Suback).reasonCodes
   }
 
-  /** Resolves when the broker has handled all that was sent; rejects where it took offence at it. */
+  /**
+   * Sends PINGREQ as a barrier: resolves when the broker has processed all earlier packets, and rejects if it
+   * disconnects instead.
+   */
   async settled(): Promise<void> {
-    await this.#ask(PINGING, { type: 'pingreq' })
+    await this.#request(PINGING, { type: 'pingreq' })
   }
 
-  /** Says goodbye: no will is published. */
+  /** Disconnects normally, so that the will is not published. */
   async end(): Promise<void> {
     if (!this.#socket.destroyed) {
-      this.#leaving = true
+      this.#disconnecting = true
       this.#write({ type: 'disconnect', reasonCode: REASON.SUCCESS, properties: {} })
       this.#socket.end()
       this.#timer = setTimeout(() => this.#socket.destroy(), END_MS_MAX)
@@ -136,25 +145,25 @@ export class MqttClient {
     await this.ended
   }
 
-  /** Each packet is answered under its id, in whatever order. */
-  #ask(packetId: number, packet: Packet): Promise<Answer> {
+  /** Sends a packet and waits for the response with the same packet id. Responses may arrive in any order. */
+  #request(packetId: number, packet: Packet): Promise<Response> {
     return new Promise((resolve, reject) => {
-      if (this.#socket.destroyed) return reject(this.#failure ?? failure('The connection has ended'))
-      this.#waiting.set(packetId, { resolve, reject })
+      if (this.#socket.destroyed) return reject(this.#failure ?? failure('The connection is closed'))
+      this.#pending.set(packetId, { resolve, reject })
       this.#write(packet)
     })
   }
 
-  #answered(packetId: number, answer: Answer): void {
-    const waiting = this.#waiting.get(packetId)
-    this.#waiting.delete(packetId)
+  #onResponse(packetId: number, answer: Response): void {
+    const waiting = this.#pending.get(packetId)
+    this.#pending.delete(packetId)
     waiting?.resolve(answer)
     this.#wake()
   }
 
   #nextPacketId(): number {
     do this.#packetId = (this.#packetId % PACKET_IDS) + 1
-    while (this.#waiting.has(this.#packetId))
+    while (this.#pending.has(this.#packetId))
     return this.#packetId
   }
 
@@ -164,12 +173,12 @@ export class MqttClient {
 
   #onData(chunk: Buffer): void {
     const reader = this.#reader
-    this.#heard = true
+    this.#receivedSincePing = true
     reader.push(chunk)
     for (let status = reader.next(); status !== FRAME_MORE; status = reader.next()) {
-      if (status !== FRAME_READY) return this.#fail('What answers does not speak MQTT')
+      if (status !== FRAME_READY) return this.#fail("The server's response is not MQTT")
       const packet = decodePacket(reader.buffer, reader.first, reader.body, reader.end, 5, 'from-server')
-      if (packet.type === 'error') return this.#fail(`The broker sent a packet that cannot be read: ${packet.message}`)
+      if (packet.type === 'error') return this.#fail(`The broker sent a malformed packet: ${packet.message}`)
       this.#onPacket(packet)
     }
   }
@@ -177,31 +186,29 @@ export class MqttClient {
   #onPacket(packet: Packet): void {
     switch (packet.type) {
       case 'connack':
-        return this.#answered(CONNECTING, packet)
+        return this.#onResponse(CONNECTING, packet)
       case 'puback':
       case 'pubrec':
       case 'pubcomp':
       case 'suback':
-        return this.#answered(packet.packetId, packet)
+        return this.#onResponse(packet.packetId, packet)
       case 'pingresp':
-        return this.#answered(PINGING, packet)
+        return this.#onResponse(PINGING, packet)
       case 'publish':
         return this.#onPublish(packet)
       case 'pubrel':
         this.#received.delete(packet.packetId)
         return this.#write({ ...packet, type: 'pubcomp', reasonCode: REASON.SUCCESS, properties: {} })
       case 'disconnect':
-        return this.#fail(
-          `The broker ended the connection: ${describe(packet.reasonCode, packet.properties.reasonString)}`,
-        )
-      default: // was not asked for
+        return this.#fail(`Disconnected by the broker: ${describe(packet.reasonCode, packet.properties.reasonString)}`)
+      default: // Unexpected packets are ignored.
     }
   }
 
   #onPublish(message: Publish): void {
-    if (this.#enough) return
+    if (this.#stoppedReceiving) return
     const { qos, packetId } = message
-    if (!this.#received.has(packetId)) this.#enough = !this.#take(message)
+    if (!this.#received.has(packetId)) this.#stoppedReceiving = !this.#onMessage(message)
     if (qos === 0) return
     if (qos === 2) this.#received.add(packetId)
     this.#write({ type: qos === 1 ? 'puback' : 'pubrec', packetId, reasonCode: REASON.SUCCESS, properties: {} })
@@ -209,32 +216,35 @@ export class MqttClient {
 
   #keepAlive(seconds: number): void {
     if (seconds === 0) return
-    this.#heard = true
+    this.#receivedSincePing = true
     const halfSeconds = seconds / 2
     this.#timer = setInterval(() => {
-      if (!this.#heard) return this.#fail(`The broker has not answered a ping for ${halfSeconds} s`)
-      this.#heard = false
+      if (!this.#receivedSincePing)
+        return this.#fail(`Keep-alive timeout: no PINGRESP from the broker within ${halfSeconds} s`)
+      this.#receivedSincePing = false
       this.#write({ type: 'pingreq' })
     }, halfSeconds * 1000)
   }
 
   #fail(message: string): void {
-    if (!this.#leaving) this.#failure ??= failure(message)
+    if (!this.#disconnecting) this.#failure ??= failure(message)
     this.#socket.destroy()
   }
 
   #closed(): CommandError | null {
     clearTimeout(this.#timer)
-    if (!this.#leaving) this.#failure ??= failure('The broker closed the connection without a word')
-    const error = this.#failure ?? failure('The connection has ended')
-    for (const waiting of this.#waiting.values()) waiting.reject(error)
-    this.#waiting.clear()
+    if (!this.#disconnecting) this.#failure ??= failure('The broker closed the connection without a DISCONNECT')
+    const error = this.#failure ?? failure('The connection is closed')
+    for (const waiting of this.#pending.values()) waiting.reject(error)
+    this.#pending.clear()
     this.#wake()
     return this.#failure
   }
 }
 
-/** A reason in the words of the specification, and in those of the broker where it has some. */
+/**
+ * Formats a reason code with its name from the specification, followed by the broker's Reason String if there is one.
+ */
 export function describe(reasonCode: number, reasonString?: string): string {
   const name = `${reasonName(reasonCode)} (0x${reasonCode.toString(16).padStart(2, '0')})`
   return reasonString === undefined ? name : `${name}: ${reasonString}`

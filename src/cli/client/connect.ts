@@ -4,7 +4,8 @@ import { isValidTopicName } from '../../base/topic.ts'
 import { readSecretFile } from '../../config/references.ts'
 import type { Connect, Will } from '../../mqtt/codec/index.ts'
 import type { ListenerInfo } from '../../node/contract.ts'
-import { askNode } from '../api-client.ts'
+import { askTarget } from '../api-client.ts'
+import { findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { promptHidden } from '../prompt.ts'
 import type { NodeFlags } from '../target.ts'
@@ -13,17 +14,17 @@ import { MqttClient, type Take } from './client.ts'
 
 const KEEP_ALIVE_SECONDS = 60
 
-/** How `pub` and `sub` come to a broker. */
+/** The connection flags of `pub` and `sub`. */
 export interface ClientFlags extends NodeFlags, TlsFlags {
-  /** Absent: the node on the data folder. */
+  /** Broker URL. Default: the local node. */
   url?: string
   user?: string
-  /** True: it is asked for. */
+  /** True means that the user is prompted for it. */
   password?: string | true
   passwordFile?: string
   tenant?: string
   id?: string
-  /** Seconds for which the broker keeps the session without a connection. */
+  /** Session Expiry Interval in seconds. */
   session?: number
   willTopic?: string
   willMessage?: string
@@ -31,19 +32,19 @@ export interface ClientFlags extends NodeFlags, TlsFlags {
   willRetain?: boolean
 }
 
-/** @param take gets the messages; by default they are only acknowledged */
+/** @param take receives the messages; by default they are acknowledged and discarded */
 export async function connectClient(flags: ClientFlags, take: Take = () => true): Promise<MqttClient> {
   if (flags.session !== undefined && flags.id === undefined) {
-    throw new CommandError(EXIT.usage, 'A session is found again by its client id: give one with --id')
+    throw new CommandError(EXIT.usage, '--session requires --id, because a session is identified by its client id')
   }
-  const url = parseAddress(flags.url ?? (await ownAddress(flags)))
+  const url = parseAddress(flags.url ?? (await localAddress(flags)))
   const packet = await toConnect(flags, url)
   const client = new MqttClient(await openSocket(url, flags), take)
   await client.connect(packet)
   return client
 }
 
-/** The outcome of some work with a connection; fails as soon as the connection does. */
+/** Resolves with the result of `work`, or rejects as soon as the connection is lost. */
 export async function unlessLost<Result>(client: MqttClient, work: Promise<Result>): Promise<Result> {
   const lost = client.ended.then((error) => {
     if (error !== null) throw error
@@ -52,20 +53,28 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
   return await work
 }
 
-/** Of the node on the data folder: the listener that asks for the least. */
-async function ownAddress(flags: ClientFlags): Promise<string> {
-  const { listeners } = await askNode<{ listeners: ListenerInfo[] }>(flags, {
-    to: 'say where it listens',
-    path: '/status',
-  })
-  const address = addressOf(listeners)
+/** Returns the URL of a listener of the local node, preferring listeners without TLS. */
+async function localAddress(flags: ClientFlags): Promise<string> {
+  const target = await findTarget(flags)
+  const request = { to: 'list the listeners', path: '/status' }
+  const address = await askTarget<{ listeners: ListenerInfo[] }>(target, request).then(
+    ({ listeners }) => addressOf(listeners),
+    (error) => {
+      // Listing the listeners may require an API token, which an MQTT client should not need.
+      if (target.defaultMqttUrl === undefined) throw error
+      return target.defaultMqttUrl
+    },
+  )
   if (address !== null) return address
-  throw new CommandError(EXIT.failed, 'The node on the data folder takes no clients itself: name another with --url')
+  throw new CommandError(
+    EXIT.failed,
+    'The local node has no MQTT listener: pass the address of another node with --url',
+  )
 }
 
 const SCHEMES = { tcp: 'mqtt://', unix: 'mqtt+unix://', ws: 'ws://', tls: 'mqtts://', wss: 'wss://' }
 
-/** An address that listens on all of a machine's is reached on the machine itself. */
+/** Returns the URL of the preferred listener. A wildcard address is replaced with loopback. */
 export function addressOf(listeners: readonly ListenerInfo[]): string | null {
   for (const [type, scheme] of Object.entries(SCHEMES)) {
     const found = listeners.find((listener) => listener.type === type)
@@ -115,8 +124,8 @@ function willOf({ willTopic, willMessage = '', willQos = 0, willRetain = false }
   return { ...message, properties: {}, rawProperties: new Uint8Array(0) }
 }
 
-/** Better here than as a connection that the broker ends. */
+/** Validates a topic name locally, because the broker would respond to an invalid one by closing the connection. */
 export function checkTopic(topic: string): void {
   if (isValidTopicName(topic)) return
-  throw new CommandError(EXIT.usage, `"${topic}" is no topic to publish to: it is not empty, and holds no + and #`)
+  throw new CommandError(EXIT.usage, `Invalid topic name "${topic}": it must not be empty or contain + or #`)
 }

@@ -3,14 +3,14 @@ import { askNode } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
 
-/** Prints what each balancer is, and what they all would do now. */
+/** Prints the state of each balancer and the actions that the balancers currently plan. */
 export async function balancers(flags: ShowFlags): Promise<number> {
-  return show(flags, await askList(flags), formatBalancers)
+  return show(flags, await fetchList(flags), formatBalancers)
 }
 
-/** Prints all rules in force. */
+/** Prints the effective balancer rules. */
 export async function rules(flags: ShowFlags): Promise<number> {
-  const { rules: found } = await askList(flags)
+  const { rules: found } = await fetchList(flags)
   return show(flags, found, formatRules)
 }
 
@@ -19,17 +19,17 @@ export async function setRule(name: string, value: string, flags: ShowFlags): Pr
     ...{ to: 'set a rule', method: 'PUT', path: `/balancers/rules/${encodeURIComponent(name)}` },
     body: { value },
   })
-  return show(flags, rule, sentence)
+  return show(flags, rule, formatRule)
 }
 
 export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
   const rule = await askNode<RuleInfo>(flags, {
     ...{ to: 'unset a rule', method: 'DELETE', path: `/balancers/rules/${encodeURIComponent(name)}` },
   })
-  return show(flags, rule, sentence)
+  return show(flags, rule, formatRule)
 }
 
-function askList(flags: ShowFlags): Promise<BalancerList> {
+function fetchList(flags: ShowFlags): Promise<BalancerList> {
   return askNode<BalancerList>(flags, { to: 'list the balancers', path: '/balancers' })
 }
 
@@ -38,10 +38,10 @@ export function formatBalancers({ balancers: all, plan }: BalancerList): string 
     const items = plan.filter(({ balancer }) => balancer === name).length
     return [name, enabled ? 'on' : 'off', source, items === 0 ? '-' : String(items)]
   })
-  const table = formatTable([['BALANCER', 'STATE', 'SOURCE', 'WOULD DO'], ...rows])
-  if (plan.length === 0) return `${table}\nThey would do nothing now.\n`
+  const table = formatTable([['BALANCER', 'STATE', 'SOURCE', 'PLANNED'], ...rows])
+  if (plan.length === 0) return `${table}\nNo actions are planned.\n`
   const lines = plan.map(({ balancer, range, node, action, reason }) => [range, balancer, action, node, reason])
-  return `${table}\nThey would do now:\n${formatTable([['RANGE', 'BALANCER', 'ACTION', 'BY', 'REASON'], ...lines])}`
+  return `${table}\nPlanned actions:\n${formatTable([['RANGE', 'BALANCER', 'ACTION', 'BY', 'REASON'], ...lines])}`
 }
 
 export function formatRules(found: readonly RuleInfo[]): string {
@@ -51,6 +51,6 @@ export function formatRules(found: readonly RuleInfo[]): string {
   return formatTable([['RULE', 'VALUE', 'SOURCE', 'IF UNSET'], ...rows])
 }
 
-function sentence({ name, value, source }: RuleInfo): string {
+function formatRule({ name, value, source }: RuleInfo): string {
   return `${name} is ${value === '' ? 'empty' : value} (${source})\n`
 }

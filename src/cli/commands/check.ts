@@ -9,19 +9,19 @@ import { EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
 import { printFailure } from '../report-error.ts'
 
-/** Damaged records that are named; beyond them they are counted. */
+/** Maximum number of damaged records that are listed. Further ones are only counted. */
 const DAMAGE_MAX = 1_000
-/** Until the first word about progress, and from one to the next. */
+/** Interval between progress lines, and the delay before the first. */
 const PROGRESS_MS = 2_000
-/** Records between two looks at the clock. */
+/** The clock is read once per this many records. */
 const PROGRESS_STEPS = 10_000
 
 interface Damage {
-  /** Family of keys. */
+  /** Column family of the key. */
   family: string
-  /** Range; empty where it concerns all. */
+  /** Range id, or empty if the damage is not specific to one range. */
   range: string
-  /** Hexadecimal; null = the range as a whole. */
+  /** The key in hexadecimal, or null if the damage concerns the whole range. */
   key: string | null
   reason: string
 }
@@ -29,16 +29,16 @@ interface Damage {
 interface Findings {
   ranges: readonly VerifiedRange[]
   records: number
-  /** By tenant, then by what is counted. */
+  /** Record counts by tenant, then by kind of record. */
   tenants: Map<string, Map<string, number>>
-  /** The first ones. */
+  /** The first {@link DAMAGE_MAX} damaged records. */
   damage: Damage[]
   damaged: number
 }
 
 /**
- * Reads everything on a data folder, as nobody serves it: refused while a node runs there. Opening the database replays
- * its log, which changes files but no record.
+ * Verifies every record in the data directory of a stopped node. Fails if a node is running there. Opening the database
+ * replays its write-ahead log, which changes files but no record.
  */
 export async function check(path: string, flags: { json?: boolean }): Promise<number> {
   const folder = openUsedFolder(path)
@@ -54,7 +54,7 @@ export async function check(path: string, flags: { json?: boolean }): Promise<nu
 async function readAll(folder: DataFolder): Promise<Findings> {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
-  // A node that keeps its state in memory leaves none behind.
+  // A node with `store.engine: memory` has no store directory.
   if (!existsSync(storePath(folder.path))) return found
   const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
@@ -70,11 +70,11 @@ async function readAll(folder: DataFolder): Promise<Findings> {
 
 async function readStore(engine: Engine, found: Findings): Promise<void> {
   const { verifyNode } = await import('../../node/verify.ts')
-  let toldMs = performance.now()
-  const tell = (family: string, range: string) => {
+  let reportedMs = performance.now()
+  const reportProgress = (family: string, range: string) => {
     const nowMs = performance.now()
-    if (nowMs - toldMs < PROGRESS_MS) return
-    toldMs = nowMs
+    if (nowMs - reportedMs < PROGRESS_MS) return
+    reportedMs = nowMs
     process.stderr.write(`${found.records} records read, now at ${range === '' ? family : range}\n`)
   }
   const report: StoreReport = {
@@ -90,7 +90,7 @@ async function readStore(engine: Engine, found: Findings): Promise<void> {
         counts.set(what, (counts.get(what) ?? 0) + by)
       },
       step: () => {
-        if (++found.records % PROGRESS_STEPS === 0) tell(family, range)
+        if (++found.records % PROGRESS_STEPS === 0) reportProgress(family, range)
       },
     }),
   }
@@ -135,7 +135,7 @@ function hexOf(bytes: Uint8Array | undefined): string | null {
   return bytes === undefined ? null : Buffer.from(bytes).toString('hex')
 }
 
-/** A key as text, other bytes as in \\x00. */
+/** Formats a key as text, with unprintable bytes escaped in hexadecimal. */
 function readable(bytes: Uint8Array | undefined): string {
   if (bytes === undefined) return '-'
   let text = ''

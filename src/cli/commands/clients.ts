@@ -10,9 +10,9 @@ import { endTrace, listTraces, readTrace, trace } from './traces.ts'
 
 type Finish = (exitCode: number) => void
 
-const WHOSE = 'whose clients'
+const TENANT_HELP = 'tenant of the clients'
 
-/** The commands about clients: who is there, what they get, what they do. */
+/** Adds the commands that inspect and manage clients, sessions and subscriptions. */
 export function addClients(program: Command, finish: Finish): void {
   addSessions(program, finish)
   addKick(program, finish)
@@ -24,14 +24,14 @@ export function addClients(program: Command, finish: Finish): void {
 }
 
 function addSessions(program: Command, finish: Finish): void {
-  const command = withTenant(program.command('sessions'), WHOSE)
-    .description('List the sessions of all nodes, connected and stored ones, by client id.')
-    .option('--online', 'only clients that are connected')
-    .option('--offline', 'only clients that are away')
-    .option('--prefix <text>', 'only client ids that begin so')
-    .option('--node <node>', 'only clients connected to this node: name or id')
-    .option('--after <client>', 'only client ids behind this one')
-    .option('--limit <n>', 'at most so many', integerFrom(1), 100)
+  const command = withTenant(program.command('sessions'), TENANT_HELP)
+    .description('List online and offline sessions on all nodes, sorted by client id.')
+    .option('--online', 'only connected clients')
+    .option('--offline', 'only disconnected clients')
+    .option('--prefix <text>', 'only client ids with this prefix')
+    .option('--node <node>', 'only clients connected to this node (name or id)')
+    .option('--after <client>', 'start after this client id, for paging')
+    .option('--limit <n>', 'maximum number of sessions', integerFrom(1), 100)
     .option(...WATCH)
     .addHelpText(
       'after',
@@ -44,41 +44,41 @@ function addSessions(program: Command, finish: Finish): void {
       ),
     )
     .action(async (flags) => finish(await listSessions(flags)))
-  withTenant(command.command('show'), WHOSE)
-    .description('Tell of one session: where it is, what waits for it, its subscriptions.')
+  withTenant(command.command('show'), TENANT_HELP)
+    .description('Show a session: its node, queue and subscriptions.')
     .argument('<client>', 'client id')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq sessions show meter-17', 'flockmq sessions show meter-17 --json'))
     .action(async (client, _flags, own: Command) => finish(await showSession(client, own.optsWithGlobals())))
-  withTenant(command.command('end'), WHOSE)
-    .description('End the session of a client for good, with its connection, its queue and its subscriptions.')
+  withTenant(command.command('end'), TENANT_HELP)
+    .description('Delete a session with its queue and subscriptions, and disconnect its client.')
     .argument('<client>', 'client id')
     .addHelpText('after', examples('flockmq sessions end meter-17 --tenant acme'))
     .action(async (client, _flags, own: Command) => {
       finish(await endSession(client, { ...own.optsWithGlobals(), remove: true }))
     })
-  withTenant(command.command('expire'), WHOSE)
-    .description('End all stored sessions whose clients have been away for long.')
-    .requiredOption('--idle <seconds>', 'for how long', integerFrom(0))
+  withTenant(command.command('expire'), TENANT_HELP)
+    .description('Delete persistent sessions whose clients have been offline for a given time.')
+    .requiredOption('--idle <seconds>', 'minimum time offline', integerFrom(0))
     .addHelpText('after', examples('flockmq sessions expire --idle 604800'))
     .action(async (_flags, own: Command) => finish(await expireSessions(own.optsWithGlobals())))
 }
 
 function addKick(program: Command, finish: Finish): void {
-  withTenant(program.command('kick'), WHOSE)
-    .description('End the connection of a client. Its session stays, and it may come back.')
+  withTenant(program.command('kick'), TENANT_HELP)
+    .description('Disconnect a client. A persistent session is kept, and the client may reconnect.')
     .argument('<client>', 'client id')
-    .option('--to <server>', 'another server, told to MQTT 5 clients')
-    .option('--permanent', 'the client is to use that server from now on')
+    .option('--to <server>', 'redirect an MQTT 5 client to this server (Server Reference)')
+    .option('--permanent', 'with --to: send Server Moved instead of Use Another Server')
     .addHelpText('after', examples('flockmq kick meter-17', 'flockmq kick meter-17 --to b2.example:1883'))
     .action(async (client, flags) => finish(await endSession(client, flags)))
 }
 
 function addTenants(program: Command, finish: Finish): void {
   withNode(program.command('tenants'))
-    .description('List the tenants that have clients, stored sessions, retained messages or settings of their own.')
-    .option('--after <tenant>', 'only names behind this one')
-    .option('--limit <n>', 'at most so many, up to 1000', integerFrom(1), 100)
+    .description('List tenants that have clients, persistent sessions, retained messages or custom settings.')
+    .option('--after <tenant>', 'start after this tenant, for paging')
+    .option('--limit <n>', 'maximum number of tenants, up to 1000', integerFrom(1), 100)
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq tenants', 'flockmq tenants --limit 1000 --json'))
@@ -86,8 +86,8 @@ function addTenants(program: Command, finish: Finish): void {
 }
 
 function addSubscriptions(program: Command, finish: Finish): void {
-  const command = withTenant(program.command('subs'), WHOSE)
-    .description('List the subscriptions of a client; add and remove some in its place, also while it is away.')
+  const command = withTenant(program.command('subs'), TENANT_HELP)
+    .description('List, add or remove the subscriptions of a client, online or offline.')
     .argument('<client>', 'client id')
     .addHelpText(
       'after',
@@ -98,18 +98,18 @@ function addSubscriptions(program: Command, finish: Finish): void {
       ),
     )
     .action(async (client, flags) => finish(await listSubscriptions(client, flags)))
-  withTenant(command.command('add'), WHOSE)
-    .description('Subscribe a client, as if it had asked for it.')
+  withTenant(command.command('add'), TENANT_HELP)
+    .description('Add a subscription on behalf of a client.')
     .argument('<client>', 'client id')
     .argument('<filter>', 'topic filter')
-    .option('-q, --qos <level>', 'the highest that is delivered', integerFrom(0), 0)
-    .option('--no-retained', 'only what is published from now on')
+    .option('-q, --qos <level>', 'maximum QoS of the subscription: 0, 1 or 2', integerFrom(0), 0)
+    .option('--no-retained', 'do not deliver existing retained messages')
     .addHelpText('after', examples("flockmq subs add meter-17 'commands/#' --qos 1"))
     .action(async (client, filter, _flags, own: Command) => {
       finish(await addSubscription(client, filter, own.optsWithGlobals()))
     })
-  withTenant(command.command('remove'), WHOSE)
-    .description('Take a subscription of a client back.')
+  withTenant(command.command('remove'), TENANT_HELP)
+    .description('Remove a subscription on behalf of a client.')
     .argument('<client>', 'client id')
     .argument('<filter>', 'topic filter')
     .addHelpText('after', examples("flockmq subs remove meter-17 'commands/#'"))
@@ -119,40 +119,40 @@ function addSubscriptions(program: Command, finish: Finish): void {
 }
 
 function addExplain(program: Command, finish: Finish): void {
-  withTenant(program.command('explain'), 'whose topic')
-    .description('Tell who gets the messages of a topic, by which subscription, and where they wait.')
-    .argument('<topic>', 'a topic without wildcards')
+  withTenant(program.command('explain'), 'tenant of the topic')
+    .description('Show the subscriptions that match a topic, with their clients and queues.')
+    .argument('<topic>', 'topic name, without wildcards')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq explain sensors/kitchen', 'flockmq explain sensors/kitchen --json'))
     .action(async (topic, flags) => finish(await explain(topic, flags)))
 }
 
 function addTraces(program: Command, finish: Finish): void {
-  withTenant(program.command('trace'), WHOSE)
-    .description('Follow what a client does, on whichever node, until Ctrl-C.')
+  withTenant(program.command('trace'), TENANT_HELP)
+    .description('Stream the events of a client, topic or address from all nodes, until Ctrl-C.')
     .argument('[client]', 'client id')
-    .option('--topic <filter>', 'only events of topics that match')
-    .option('--address <ip>', 'only clients that connect from there')
-    .option('--seconds <n>', 'end after so long', integerFrom(1), 300)
+    .option('--topic <filter>', 'only events whose topic matches this filter')
+    .option('--address <ip>', 'only clients that connect from this IP address')
+    .option('--seconds <n>', 'stop after this many seconds', integerFrom(1), 300)
     .addHelpText(
       'after',
       examples('flockmq trace meter-17', "flockmq trace --topic 'alarms/#' --seconds 60", 'flockmq trace m1 --json'),
     )
     .action(async (client, flags) => finish(await trace(client ?? null, flags)))
-  const command = withTenant(program.command('traces'), WHOSE)
-    .description('List traces that go on, or ended some minutes ago; read them, end them.')
+  const command = withTenant(program.command('traces'), TENANT_HELP)
+    .description('List, read or delete active and recently finished traces.')
     .addHelpText(
       'after',
       examples('flockmq traces', 'flockmq traces read 4k2p0z81qd7w', 'flockmq traces end 4k2p0z81qd7w'),
     )
     .action(async (flags) => finish(await listTraces(flags)))
-  withTenant(command.command('read'), WHOSE)
-    .description('Print what a trace has heard and hears, until it is over, or Ctrl-C.')
+  withTenant(command.command('read'), TENANT_HELP)
+    .description('Print the events of a trace, and follow it until it finishes or Ctrl-C.')
     .argument('<id>', 'trace')
     .addHelpText('after', examples('flockmq traces read 4k2p0z81qd7w'))
     .action(async (id, _flags, own: Command) => finish(await readTrace(id, own.optsWithGlobals())))
-  withTenant(command.command('end'), WHOSE)
-    .description('End a trace, and forget what it has heard.')
+  withTenant(command.command('end'), TENANT_HELP)
+    .description('Stop a trace and discard its events.')
     .argument('<id>', 'trace')
     .addHelpText('after', examples('flockmq traces end 4k2p0z81qd7w'))
     .action(async (id, _flags, own: Command) => finish(await endTrace(id, own.optsWithGlobals())))
@@ -160,9 +160,9 @@ function addTraces(program: Command, finish: Finish): void {
 
 function addTop(program: Command, finish: Finish): void {
   withNode(program.command('top'))
-    .description('Tell who is busy now: clients by bytes, those that are slow, tenants by messages.')
-    .option('--tenant <tenant>', 'only clients of this one')
-    .option('--limit <n>', 'of each kind', integerFrom(1), 10)
+    .description('Show the busiest clients and tenants, and the slowest subscribers.')
+    .option('--tenant <tenant>', 'only clients of this tenant')
+    .option('--limit <n>', 'maximum number of rows per table', integerFrom(1), 10)
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq top', 'flockmq top --watch --tenant acme'))

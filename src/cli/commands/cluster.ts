@@ -12,7 +12,7 @@ import { stores } from './stores.ts'
 
 type Finish = (exitCode: number) => void
 
-/** The commands of whoever runs a cluster. */
+/** Adds the commands that manage ranges, stores, balancers and cluster membership. */
 export function addOperating(program: Command, finish: Finish): void {
   addRanges(program, finish)
   addStores(program, finish)
@@ -26,8 +26,8 @@ export function addOperating(program: Command, finish: Finish): void {
 
 function addRanges(program: Command, finish: Finish): void {
   const command = withNode(program.command('ranges'))
-    .description('List the ranges of the cluster with their replicas, as all nodes tell them.')
-    .addOption(new Option('--service <name>', 'of one service alone').choices(['cluster', ...STATEFUL_ROLES]))
+    .description('List the ranges of the cluster and the state of each replica.')
+    .addOption(new Option('--service <name>', 'only ranges of this service').choices(['cluster', ...STATEFUL_ROLES]))
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(
@@ -41,15 +41,15 @@ function addRanges(program: Command, finish: Finish): void {
     )
     .action(async (flags) => finish(await ranges(flags)))
   withNode(command.command('explain'))
-    .description('Tell of one range who leads, who lags and why, and what the balancers want next.')
+    .description("Show the leader of a range, its lagging replicas, and the balancers' next steps.")
     .argument('<id>', 'range')
     .addHelpText('after', examples('flockmq ranges explain inbox-1', 'flockmq ranges explain dist-1 --json'))
     .option('--json', 'print JSON')
     .action(async (id, _flags, own: Command) => finish(await explainRange(id, own.optsWithGlobals())))
-  addActs(command, finish)
+  addRangeActions(command, finish)
 }
 
-function addActs(command: Command, finish: Finish): void {
+function addRangeActions(command: Command, finish: Finish): void {
   const add = (name: 'split' | 'transfer' | 'move' | 'merge', description: string, ...shown: string[]) =>
     withNode(command.command(name))
       .description(description)
@@ -59,26 +59,26 @@ function addActs(command: Command, finish: Finish): void {
         const { at, middle, from, to, ...flags } = own.optsWithGlobals()
         finish(await actOnRange(id, name, { at: middle ? 'middle' : at, from, to }, flags))
       })
-  add('split', 'Cut a range in two.', 'inbox-1 --middle', 'dist-1 --at 61636d6500')
-    .addOption(new Option('--at <key>', 'first key of the new range, in hexadecimal').conflicts('middle'))
-    .option('--middle', 'where about half of the bytes lie before')
-  add('transfer', 'Hand the lead of a range to another of its voters.', 'dist-1 --to n2').requiredOption(
+  add('split', 'Split a range in two.', 'inbox-1 --middle', 'dist-1 --at 61636d6500')
+    .addOption(new Option('--at <key>', 'first key of the right-hand range, in hexadecimal').conflicts('middle'))
+    .option('--middle', 'split into two halves of about equal size')
+  add('transfer', 'Transfer the leadership of a range to another voter.', 'dist-1 --to n2').requiredOption(
     '--to <node>',
-    'name or id of the node',
+    'node of the new leader (name or id)',
   )
   add(
     'move',
-    'Move a replica of a range to another node. Balancers may move others in turn.',
+    'Move a replica to another node. The balancers may move other replicas in response.',
     'dist-1 --from n1 --to n4',
   )
-    .requiredOption('--from <node>', 'name or id of the node that gives it up')
-    .requiredOption('--to <node>', 'name or id of the node that gets it')
-  add('merge', 'Merge a range with its right neighbour, which must be on the same nodes.', 'inbox-1')
+    .requiredOption('--from <node>', 'source node (name or id)')
+    .requiredOption('--to <node>', 'target node (name or id)')
+  add('merge', 'Merge a range with its right neighbour. Both must have their replicas on the same nodes.', 'inbox-1')
 }
 
 function addStores(program: Command, finish: Finish): void {
   withNode(program.command('stores'))
-    .description('List what the store of each node holds, and how much room it has.')
+    .description("List each node's store with its size, free space and replica counts.")
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq stores', 'flockmq stores --watch'))
@@ -87,7 +87,7 @@ function addStores(program: Command, finish: Finish): void {
 
 function addBalancers(program: Command, finish: Finish): void {
   const command = withNode(program.command('balancers'))
-    .description('List the balancers of ranges, and what they would do now; switch them, and set their rules.')
+    .description('List the range balancers and their planned actions, or configure them.')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -105,7 +105,7 @@ function addBalancers(program: Command, finish: Finish): void {
     ['off', 'false'],
   ] as const) {
     withNode(command.command(name))
-      .description(`Switch a balancer ${name}, in the whole cluster.`)
+      .description(`Turn a balancer ${name} for the whole cluster.`)
       .argument('<name>', 'balancer')
       .addHelpText('after', examples(`flockmq balancers ${name} leader-spread`))
       .action(async (balancer, _flags, own: Command) => {
@@ -113,38 +113,38 @@ function addBalancers(program: Command, finish: Finish): void {
       })
   }
   withNode(command.command('set'))
-    .description('Set a rule, in the whole cluster.')
-    .argument('<rule>', 'name, as `flockmq balancers rules` shows it')
-    .argument('<value>', 'its value')
+    .description('Set a balancer rule for the whole cluster.')
+    .argument('<rule>', 'rule name, as listed by `flockmq balancers rules`')
+    .argument('<value>', 'new value')
     .addHelpText('after', examples('flockmq balancers set services.dist.splitBytes 268435456'))
     .action(async (rule, value, _flags, own: Command) => finish(await setRule(rule, value, own.optsWithGlobals())))
   withNode(command.command('unset'))
-    .description('Take a rule back to what the configuration says, or what is built in.')
-    .argument('<rule>', 'name, as `flockmq balancers rules` shows it')
+    .description('Reset a balancer rule to its configured or default value.')
+    .argument('<rule>', 'rule name, as listed by `flockmq balancers rules`')
     .addHelpText('after', examples('flockmq balancers unset services.dist.splitBytes'))
     .action(async (rule, _flags, own: Command) => finish(await unsetRule(rule, own.optsWithGlobals())))
   withNode(command.command('rules'))
-    .description('List all rules in force, each with where it comes from.')
+    .description('List the effective balancer rules and the source of each.')
     .addHelpText('after', examples('flockmq balancers rules', 'flockmq balancers rules --json'))
     .action(async (_flags, own: Command) => finish(await rules(own.optsWithGlobals())))
 }
 
 function addRebalance(program: Command, finish: Finish): void {
   withNode(program.command('rebalance'))
-    .description('Send clients of nodes with too many connections to the others, and wait until that is done.')
-    .option('--dry-run', 'only tell how many each node has, and would send elsewhere')
+    .description('Even out client connections across nodes, and wait for completion.')
+    .option('--dry-run', 'only show how many connections each node has and would move')
     .option(
       '--spread <percent>',
-      'how far above the mean a node must be; default mqtt.rebalance.spreadPercent',
+      'move connections off nodes this far above the mean (default: mqtt.rebalance.spreadPercent)',
       integerFrom(0),
     )
     .option(
       '--rate <count>',
-      'connections a second that each such node ends; default mqtt.rebalance.perSecond',
+      'connections moved per second and node (default: mqtt.rebalance.perSecond)',
       integerFrom(1),
     )
-    .option('--cancel', 'no node sends clients elsewhere any more')
-    .option('--json', 'print JSON, a line each second')
+    .option('--cancel', 'cancel a rebalance in progress')
+    .option('--json', 'print one JSON line per second')
     .addHelpText(
       'after',
       examples('flockmq rebalance --dry-run', 'flockmq rebalance --spread 10 --rate 200', 'flockmq rebalance --cancel'),
@@ -155,13 +155,11 @@ function addRebalance(program: Command, finish: Finish): void {
 function addRecover(program: Command, finish: Finish): void {
   program
     .command('recover')
-    .description(
-      'LAST RESORT, on a stopped node: serve ranges from this one replica, where their majority is lost for ever.',
-    )
-    .argument('<folder>', 'data folder')
-    .addOption(new Option('--range <id>', 'a range; may be repeated').argParser(collect))
-    .option('--all', 'all ranges of which the folder holds a replica')
-    .option('--yes', 'do it; without, it only tells what it would do')
+    .description('LAST RESORT: make a stopped node the only voter of ranges that have permanently lost quorum.')
+    .argument('<directory>', 'data directory of the stopped node')
+    .addOption(new Option('--range <id>', 'range to recover; may be repeated').argParser(collect))
+    .option('--all', 'recover every range that has a replica in the data directory')
+    .option('--yes', 'apply the recovery; without this flag, only show the plan')
     .option('--force', 'also recover ranges whose other voters appear to be running')
     .option('--json', 'print JSON')
     .addHelpText(
@@ -176,11 +174,11 @@ function addRecover(program: Command, finish: Finish): void {
 
 function addDecommission(program: Command, finish: Finish): void {
   withNode(program.command('decommission'))
-    .description('Free a node of all its replicas, wait, and end it for ever. What it asks is a node of the cluster.')
-    .argument('<node>', 'name or id of the node')
-    .option('--cancel', 'take it back, while the node is not gone yet')
-    .option('--yes', 'although ranges will have fewer replicas')
-    .option('--json', 'print JSON, a line whenever something changed')
+    .description('Move all replicas off a node and remove it from the cluster permanently.')
+    .argument('<node>', 'node name or id')
+    .option('--cancel', 'cancel a decommission that has not finished')
+    .option('--yes', 'proceed even if ranges end up with fewer replicas')
+    .option('--json', 'print one JSON line per change')
     .addHelpText(
       'after',
       examples('flockmq decommission n3', 'flockmq decommission n3 --yes --json', 'flockmq decommission n3 --cancel'),

@@ -6,40 +6,39 @@ import type { ConfigFlags } from '../load-config.ts'
 
 type Flags = ConfigFlags & { cancel?: boolean; yes?: boolean; json?: boolean }
 
-const LOOK_MS = 1_000
+const POLL_MS = 1_000
 /** A plan that stays refused for this many polls is blocked by more than an election. */
 const BLOCKED_POLLS_MAX = 15
 const WRITE_MS_MAX = 30_000
 
-/** Frees a node of all its replicas for ever, and waits until it is gone; or takes that back. */
+/** Starts a decommission and waits until the node has left the cluster. With `--cancel`, cancels it instead. */
 export async function decommission(node: string, flags: Flags): Promise<number> {
   const request = { to: 'decommission a node', path: `/decommission/${encodeURIComponent(node)}`, msMax: WRITE_MS_MAX }
-  if (flags.cancel) return tell(flags, await askNode(flags, { ...request, method: 'DELETE' }))
+  if (flags.cancel) return print(flags, await askNode(flags, { ...request, method: 'DELETE' }))
   let info: DepartureInfo = await askNode(flags, { ...request, method: 'POST', body: { yes: flags.yes === true } })
   let blockedPolls = 0
-  for (let told = ''; ; ) {
-    const now = flags.json ? JSON.stringify(info) : sentence(info)
-    if (now !== told) process.stdout.write(`${now}\n`)
-    told = now
+  for (let printed = ''; ; ) {
+    const now = flags.json ? JSON.stringify(info) : formatProgress(info)
+    if (now !== printed) process.stdout.write(`${now}\n`)
+    printed = now
     if (info.state === 'gone') return EXIT.ok
-    if (info.state === 'member')
-      throw new CommandError(EXIT.failed, `The decommission of ${node} was taken back meanwhile`)
+    if (info.state === 'member') throw new CommandError(EXIT.failed, `The decommission of ${node} was cancelled`)
     const refusal = refusalOf(info, true)
     blockedPolls = refusal === null ? 0 : blockedPolls + 1
     if (blockedPolls >= BLOCKED_POLLS_MAX) {
       const pending = `The decommission continues once that is resolved. To cancel it: flockmq decommission ${node} --cancel`
       throw new CommandError(EXIT.failed, `${refusal}\n${pending}`)
     }
-    await delay(LOOK_MS)
-    // By its id: the name is forgotten with the node.
-    const next = await look(flags, `/decommission/${info.id}`)
-    if (next === null) return endedWith(info)
+    await delay(POLL_MS)
+    // Poll by id, because the name no longer resolves once the node has left.
+    const next = await poll(flags, `/decommission/${info.id}`)
+    if (next === null) return onApiNodeStopped(info)
     info = next
   }
 }
 
-/** Null: the node that was asked runs no more. */
-async function look(flags: Flags, path: string): Promise<DepartureInfo | null> {
+/** Returns null if the node that serves the API request has stopped. */
+async function poll(flags: Flags, path: string): Promise<DepartureInfo | null> {
   try {
     return await askNode<DepartureInfo>(flags, { to: 'decommission a node', path })
   } catch (error) {
@@ -48,25 +47,27 @@ async function look(flags: Flags, path: string): Promise<DepartureInfo | null> {
   }
 }
 
-/** The one that was asked may be the one that leaves. */
-function endedWith({ node, plan }: DepartureInfo): number {
+/** Handles the loss of the API node, which is expected if it is the node being decommissioned. */
+function onApiNodeStopped({ node, plan }: DepartureInfo): number {
   if ((plan?.replicas ?? 0) > 0)
-    throw new CommandError(EXIT.notRunning, `The node that was asked stopped while ${node} was leaving`)
-  process.stdout.write(`the node that was asked has stopped: ask another one what has become of ${node}\n`)
+    throw new CommandError(EXIT.notRunning, `The API node stopped while ${node} was being decommissioned`)
+  process.stdout.write(
+    `the API node has stopped: run \`flockmq members\` on another node to check that ${node} has left\n`,
+  )
   return EXIT.ok
 }
 
-function tell(flags: Flags, info: DepartureInfo): number {
-  process.stdout.write(`${flags.json ? JSON.stringify(info) : sentence(info)}\n`)
+function print(flags: Flags, info: DepartureInfo): number {
+  process.stdout.write(`${flags.json ? JSON.stringify(info) : formatProgress(info)}\n`)
   return EXIT.ok
 }
 
-function sentence({ node, state, plan }: DepartureInfo): string {
-  if (state === 'gone') return `${node} is gone for ever: its data folder is of no use any more`
-  if (state === 'member') return `${node} stays`
+function formatProgress({ node, state, plan }: DepartureInfo): string {
+  if (state === 'gone') return `${node} is decommissioned: its data directory can be deleted`
+  if (state === 'member') return `${node} remains a member of the cluster`
   const { replicas, leaders, remaining, refused } = plan!
-  if (replicas === 0 && refused.length > 0) return `${node} is leaving, but must wait: ${refused[0]}`
+  if (replicas === 0 && refused.length > 0) return `${node} is leaving, but is blocked: ${refused[0]}`
   const first = remaining[0]
   const waits = first === undefined ? '' : `, range ${first.range} waits for ${first.waits}`
-  return `${node} is leaving: ${replicas} replicas are left, ${leaders} of them lead${waits}`
+  return `${node} is leaving: ${replicas} replicas remain, ${leaders} of them leaders${waits}`
 }

@@ -4,23 +4,25 @@ import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatSilent } from '../session-tables.ts'
 import { formatBytes, formatLine, formatTable } from '../table.ts'
-import { type TenantFlags, tenantPath } from '../tenant-option.ts'
+import { type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
 
-/** Prints who gets a topic. */
+/** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/explain?${new URLSearchParams({ topic })}`
   const look = () => askNode<Explanation>(flags, { to: 'explain a topic', path })
-  const { complete } = await watch(flags, { look, format: formatExplanation })
+  const { complete } = await watch(flags, { look, format: withTenantTitle(flags, formatExplanation) })
   return complete ? EXIT.ok : EXIT.notReady
 }
 
 export function formatExplanation({ topic, node, complete, receivers, more, silent }: Explanation): string {
-  const header = ['FILTER', 'GOES TO', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
+  const header = ['FILTER', 'RECEIVER', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
   const table = formatTable([header, ...receivers.map(rowOf)], new Set(['QUEUED', 'BYTES']))
   const lines = [
-    receivers.length === 0 ? formatLine(`Nobody gets ${topic}.`) : table,
+    receivers.length === 0 ? formatLine(`No subscription matches ${topic}.`) : table,
     more === 0 ? '' : `${more} more are not shown.\n`,
-    complete ? '' : `Node ${node} has no match lease now: some may be missing, and QoS 1 and 2 wait there.\n`,
+    complete
+      ? ''
+      : `Node ${node} has no match lease: this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,
   ]
   return `${lines.join('')}${formatSilent(silent)}`
 }
@@ -36,14 +38,14 @@ function rowOf(receiver: Receiver): string[] {
       return [filter, receiver.client, receiver.node ?? 'offline', ...queueOf(receiver)]
     case 'group': {
       const members = receiver.members.map(({ node, members }) => (node === null ? 'stored' : `${node} (${members})`))
-      return [filter, `one of group ${receiver.group}`, members.join(', '), ...queueOf(receiver)]
+      return [filter, `shared group ${receiver.group}`, members.join(', '), ...queueOf(receiver)]
     }
   }
 }
 
 function clientsOf({ total, clients }: Extract<Receiver, { kind: 'clients' }>): string {
   if (total === null) return 'clients'
-  const named = clients.map((client) => (client === '' ? '(reader over HTTP)' : client)).join(', ')
+  const named = clients.map((client) => (client === '' ? '(HTTP subscriber)' : client)).join(', ')
   return total > clients.length ? `${named} and ${total - clients.length} more` : named
 }
 

@@ -5,19 +5,19 @@ import { examples, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
 
-/** The commands around an upgrade. */
+/** Adds the commands that show and control feature gates during an upgrade. */
 export function addGates(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('gates'))
-    .description('List the features of the nodes, and which of them the cluster relies on; hold new ones back.')
+    .description('List the feature gates, or hold them closed during an upgrade.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq gates', 'flockmq gates hold', 'flockmq gates release'))
     .action(async (flags) => finish(await list(flags)))
   withNode(command.command('hold'))
-    .description('Before an upgrade: rely on no new feature, so that all nodes may go back to the older version.')
+    .description('Keep new feature gates closed, so that an upgrade can be rolled back.')
     .addHelpText('after', examples('flockmq gates hold'))
     .action(async (_flags, own: Command) => finish(await hold(true, own.optsWithGlobals())))
   withNode(command.command('release'))
-    .description('After an upgrade: rely on what all nodes can do. From then on older versions are refused.')
+    .description('Open the gates that all nodes support. Older versions can no longer join afterwards.')
     .addHelpText('after', examples('flockmq gates release'))
     .action(async (_flags, own: Command) => finish(await hold(false, own.optsWithGlobals())))
 }
@@ -29,7 +29,7 @@ async function list(flags: ShowFlags): Promise<number> {
 async function hold(held: boolean, flags: ShowFlags): Promise<number> {
   const to = held ? 'hold the gates' : 'release the gates'
   const answer = await askNode<{ held: boolean }>(flags, { to, method: held ? 'PUT' : 'DELETE', path: '/gates/hold' })
-  return show(flags, answer, sentence)
+  return show(flags, answer, formatHold)
 }
 
 function formatGates(found: GateList): string {
@@ -38,11 +38,11 @@ function formatGates(found: GateList): string {
     open ? 'open' : 'shut',
     lacking.join(', ') || '-',
   ])
-  return `${formatTable([['FEATURE', 'GATE', 'NODES WITHOUT IT'], ...rows])}\n${sentence(found)}`
+  return `${formatTable([['FEATURE', 'GATE', 'NODES WITHOUT IT'], ...rows])}\n${formatHold(found)}`
 }
 
-function sentence({ held }: { held: boolean }): string {
+function formatHold({ held }: { held: boolean }): string {
   return held
-    ? 'Gates are held: none opens until `flockmq gates release`.\n'
-    : 'A gate opens, for ever, as soon as all nodes have its feature.\n'
+    ? 'Gates are held: no gate opens until `flockmq gates release`.\n'
+    : 'A gate opens permanently as soon as all nodes support its feature.\n'
 }

@@ -12,28 +12,26 @@ import { formatTable } from '../table.ts'
 type DrainFlags = ShowFlags & { rate?: number; cancel?: boolean }
 type LevelFlags = ShowFlags & { node?: string }
 
-const LOOK_MS = 1_000
+const POLL_MS = 1_000
 const AS_CONFIGURED = 'configured'
 
-/** Commands for nodes that stay. */
+/** Adds the maintenance commands `drain` and `log-level`. */
 export function addUpkeep(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('drain'))
-    .description(
-      'Before maintenance: hand over what a node leads, send its clients to others, and wait until that is done.',
-    )
-    .argument('[node]', 'name or id; default: the node that is asked')
-    .option('--rate <count>', 'clients a second; default mqtt.rebalance.perSecond', integerFrom(1))
-    .option('--cancel', 'it serves clients again, as after a restart')
-    .option('--json', 'print JSON, a line each second')
+    .description('Move leaders and clients off a node before maintenance, and wait for completion.')
+    .argument('[node]', 'node name or id (default: the node that receives the request)')
+    .option('--rate <count>', 'clients moved per second (default: mqtt.rebalance.perSecond)', integerFrom(1))
+    .option('--cancel', 'end the drain and accept clients again; a restart does the same')
+    .option('--json', 'print one JSON line per second')
     .addHelpText(
       'after',
       examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
     )
     .action(async (node, flags) => finish(await drain(node, flags)))
   withNode(program.command('log-level'))
-    .description('Show or change how much nodes write to their logs, while they run; a restart takes it back.')
-    .addArgument(new Argument('[level]', 'the least important lines to write').choices([...LOG_LEVELS, AS_CONFIGURED]))
-    .option('--node <node>', 'of this node alone, by name or id')
+    .description('Show or change the log level of running nodes, until their next restart.')
+    .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))
+    .option('--node <node>', 'change only this node (name or id)')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -43,36 +41,36 @@ export function addUpkeep(program: Command, finish: (exitCode: number) => void):
 }
 
 async function drain(given: string | undefined, flags: DrainFlags): Promise<number> {
-  const node = given ?? (await askNode<{ hostId: string }>(flags, { to: 'tell its id', path: '/status' })).hostId
+  const node = given ?? (await askNode<{ hostId: string }>(flags, { to: 'get the node id', path: '/status' })).hostId
   const request = { to: 'drain a node', path: `/drain/${encodeURIComponent(node)}` }
-  const tell = (info: DrainInfo) => process.stdout.write(`${flags.json ? JSON.stringify(info) : sentence(info)}\n`)
+  const print = (info: DrainInfo) => process.stdout.write(`${flags.json ? JSON.stringify(info) : formatDrain(info)}\n`)
   if (flags.cancel) {
-    tell(await askNode(flags, { ...request, method: 'DELETE' }))
+    print(await askNode(flags, { ...request, method: 'DELETE' }))
     return EXIT.ok
   }
   const body = flags.rate === undefined ? {} : { perSecond: flags.rate }
   let info = await askNode<DrainInfo>(flags, { ...request, method: 'POST', body })
-  tell(info)
+  print(info)
   while (info.draining && info.connections + info.leaders > 0) {
-    await delay(LOOK_MS)
+    await delay(POLL_MS)
     info = await askNode<DrainInfo>(flags, request)
-    tell(info)
+    print(info)
   }
   return info.draining ? EXIT.ok : EXIT.failed
 }
 
-function sentence({ node, draining, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
-  if (!draining) return `${node} serves clients`
+function formatDrain({ node, draining, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
+  if (!draining) return `${node} is not draining and accepts clients`
   if (connections + leaders === 0 && quorumAtRisk.length > 0) {
     const cause = 'too few other voters are up and not drained'
     return `${node} has no clients, but stopping it leaves ${quorumAtRisk.join(', ')} without a quorum: ${cause}`
   }
-  if (connections + leaders === 0) return `${node} has no clients and leads nothing that another node could: stop it`
-  return `${node} is drained: ${connections} clients and ${leaders} leaders are left`
+  if (connections + leaders === 0) return `${node} is drained and can be stopped`
+  return `${node} is draining: ${connections} clients and ${leaders} leaders remain`
 }
 
 async function logLevel(level: string | undefined, flags: LevelFlags): Promise<number> {
-  const request = { to: 'change the log', path: '/log-level' }
+  const request = { to: 'access the log level', path: '/log-level' }
   const node = flags.node === undefined ? {} : { node: flags.node }
   const body = { level: level === AS_CONFIGURED ? null : level, ...node }
   const list = await askNode<LogLevelList>(flags, level === undefined ? request : { ...request, method: 'PUT', body })

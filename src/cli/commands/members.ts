@@ -7,28 +7,28 @@ import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatAge, formatLine, formatTable } from '../table.ts'
 import { formatDetails, type NodeStatus } from './stop-status.ts'
 
-/** Prints the nodes of the cluster, as the node on the data folder sees them. */
+/** Prints the cluster members as the target node sees them. */
 export async function members(flags: WatchFlags): Promise<number> {
   const { cluster } = await watch<MemberList>(flags, {
-    look: () => askNode(flags, { to: 'list its members', path: '/members' }),
+    look: () => askNode(flags, { to: 'list the members', path: '/members' }),
     format: (list) => formatMembers(list, Date.now()),
   })
   return cluster.id === null ? EXIT.notReady : EXIT.ok
 }
 
 interface MemberStatus extends Member {
-  /** As that node tells it. */
+  /** The status that the member reports about itself. */
   status: NodeStatus
 }
 
-/** Prints one node with what it tells of itself. @param node name or id */
+/** Prints one member and its status. @param node name or id */
 export async function showMember(node: string, flags: ShowFlags): Promise<number> {
-  const { members: all } = await askNode<MemberList>(flags, { to: 'list its members', path: '/members' })
+  const { members: all } = await askNode<MemberList>(flags, { to: 'list the members', path: '/members' })
   const named = membersNamed(all, node)
   if (named.length > 1)
-    throw new CommandError(EXIT.failed, `${named.length} nodes have the name "${node}": give the id`)
+    throw new CommandError(EXIT.failed, `${named.length} nodes are named "${node}": use the node id`)
   const path = `/members/${encodeURIComponent(named[0]?.id ?? node)}`
-  const member = await askNode<MemberStatus>(flags, { to: 'tell of a node', path })
+  const member = await askNode<MemberStatus>(flags, { to: 'show a member', path })
   show(flags, member, (found) => formatMember(found, Date.now()))
   return member.status.health.ready ? EXIT.ok : EXIT.notReady
 }
@@ -37,12 +37,12 @@ export async function showMember(node: string, flags: ShowFlags): Promise<number
 export function formatMember({ status, ...member }: MemberStatus, nowMs: number): string {
   const { name, id, since, zone, roles, version } = member
   const { tags = [] } = status
-  const place = [`for ${roles.join(', ')}`]
-  if (zone !== null) place.push(`in zone ${zone}`)
-  if (tags.length > 0) place.push(`with tags ${tags.join(', ')}`)
+  const place = [`roles ${roles.join(', ')}`]
+  if (zone !== null) place.push(`zone ${zone}`)
+  if (tags.length > 0) place.push(`tags ${tags.join(', ')}`)
   const lines = [
-    `${name} (${id}) is ${shownState(member)} since ${formatAge(nowMs - Date.parse(since))}`,
-    `  runs       flockmq ${version}, ${place.join(', ')}`,
+    `${name} (${id}) has been ${shownState(member)} for ${formatAge(nowMs - Date.parse(since))}`,
+    `  runs       flockmq ${version}; ${place.join('; ')}`,
     `  serves     ${status.connections} connections`,
   ]
   return `${lines.map(formatLine).join('')}${formatDetails(status.health.reasons, status)}`
@@ -53,8 +53,8 @@ export function formatMembers({ cluster, members }: MemberList, nowMs: number): 
   const rows = members.map((member) => row(member, nowMs))
   const header = ['NAME', 'ID', 'STATE', 'SINCE', 'ADDRESS', 'RPC', 'VERSION', 'ZONE', 'ROLES', 'INCARNATION']
   const alive = members.filter(({ state }) => state === 'alive').length
-  const id = cluster.id === null ? 'not formed yet, as far as this node knows' : cluster.id
-  const title = `cluster ${cluster.name} (${id}): ${members.length} known, ${alive} alive, * is the node that was asked`
+  const id = cluster.id === null ? 'not formed yet' : cluster.id
+  const title = `cluster ${cluster.name} (${id}): ${members.length} known, ${alive} alive, * is the responding node`
   return `${title}\n${formatTable([header, ...rows])}`
 }
 

@@ -5,7 +5,7 @@ import { clearRetained, getRetained, listRetained, setRetained } from './retaine
 
 type Finish = (exitCode: number) => void
 
-/** The commands that publish and show messages. What speaks MQTT is loaded when it is asked for. */
+/** Adds `pub`, `sub` and `retained`. The MQTT client is imported lazily, so that other commands start faster. */
 export function addMessages(program: Command, finish: Finish): void {
   addPub(program, finish)
   addSub(program, finish)
@@ -14,21 +14,19 @@ export function addMessages(program: Command, finish: Finish): void {
 
 function addPub(program: Command, finish: Finish): void {
   withClient(program.command('pub'))
-    .description(
-      'Publish messages as an MQTT 5 client, to the node on a data folder or to any broker; or through the API.',
-    )
-    .requiredOption('-t, --topic <topic>', 'where to')
-    .option('-m, --message <text>', 'a text')
-    .option('-f, --file <path>', 'the bytes of a file')
-    .option('-s, --stdin', 'all of standard input, as one message')
-    .option('-l, --lines', 'each line of standard input')
-    .option('-e, --empty', 'nothing; with --retain that clears what is retained')
-    .option('-q, --qos <level>', 'from 1 on the broker answers when the message is safe', qos, 0)
-    .option('-r, --retain', 'keep it for later subscribers')
-    .option('--expiry <seconds>', 'how long it is worth delivering', integerFrom(0))
-    .option('--content-type <type>', 'such as application/json')
-    .option('--response-topic <topic>', 'where an answer is to go')
-    .option('--correlation <text>', 'what an answer is to carry')
+    .description('Publish messages, as an MQTT 5 client or through the HTTP API.')
+    .requiredOption('-t, --topic <topic>', 'topic to publish to')
+    .option('-m, --message <text>', 'publish this text')
+    .option('-f, --file <path>', 'publish the contents of this file')
+    .option('-s, --stdin', 'publish all of standard input as one message')
+    .option('-l, --lines', 'publish each line of standard input as a message')
+    .option('-e, --empty', 'publish an empty message; with --retain, this clears the retained message')
+    .option('-q, --qos <level>', 'quality of service: 0, 1 or 2', qos, 0)
+    .option('-r, --retain', 'set the retain flag')
+    .option('--expiry <seconds>', 'message expiry interval', integerFrom(0))
+    .option('--content-type <type>', 'content type, such as application/json')
+    .option('--response-topic <topic>', 'response topic, for request/response')
+    .option('--correlation <text>', 'correlation data, for request/response')
     .addOption(new Option('--property <name=value>', 'user property; may be repeated').argParser(collect))
     .option('--json', 'print JSON')
     .addHelpText(
@@ -49,14 +47,14 @@ function addPub(program: Command, finish: Finish): void {
 
 function addSub(program: Command, finish: Finish): void {
   withClient(program.command('sub'))
-    .description('Print messages as an MQTT 5 client gets them, or as the API tells them, until Ctrl-C.')
+    .description('Subscribe and print messages until Ctrl-C, as an MQTT 5 client or through the HTTP API.')
     .requiredOption('-t, --topic <filter...>', 'topic filters, such as sensors/# or +/status')
-    .option('-q, --qos <level>', 'the highest that is delivered', qos, 0)
+    .option('-q, --qos <level>', 'maximum QoS of the subscription: 0, 1 or 2', qos, 0)
     .option('-v, --verbose', 'print the topic before the payload')
-    .option('-C, --count <n>', 'end after so many messages', integerFrom(1))
-    .option('-W, --timeout <seconds>', 'end after so long', integerFrom(1))
-    .option('--no-retained', 'only what is published from now on')
-    .option('--json', 'print JSON, a line for each message')
+    .option('-C, --count <n>', 'exit after this many messages', integerFrom(1))
+    .option('-W, --timeout <seconds>', 'exit after this many seconds', integerFrom(1))
+    .option('--no-retained', 'do not print existing retained messages')
+    .option('--json', 'print one JSON line per message')
     .addHelpText(
       'after',
       examples(
@@ -73,36 +71,33 @@ function addSub(program: Command, finish: Finish): void {
     })
 }
 
-/** How a client comes to its broker. */
+/** Adds the connection options that `pub` and `sub` share. */
 function withClient(command: Command): Command {
   return withConfig(command)
-    .option(
-      '--url <url>',
-      'mqtt://, mqtts://, ws://, wss://host:port or mqtt+unix://path; default the node on the data folder',
-    )
-    .option('--api [url]', 'through the HTTP API, not as a client: of this node, or of that which other commands ask')
+    .option('--url <url>', 'broker URL: mqtt://, mqtts://, ws://, wss:// or mqtt+unix:// (default: the local node)')
+    .option('--api [url]', 'use the HTTP API instead of MQTT; without a URL, that of the local node')
     .option(...TOKEN_FILE)
     .option('-u, --user <name>', 'user name')
-    .option('-P, --password [text]', 'password; without a text it is asked for')
+    .option('-P, --password [text]', 'password; prompts for it if no text is given')
     .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
-    .option('--tenant <tenant>', 'tenant of the user, the same as --user TENANT/NAME; with --api whose messages')
-    .option('-i, --id <id>', 'client id; default a random one')
-    .option('--session <seconds>', 'keep the session, and what comes for it, after the end; needs --id', integerFrom(1))
-    .option('--ca <file>', 'certificates to trust, instead of those that the system trusts')
-    .option('--cert <file>', "the client's certificate")
-    .option('--key <file>', 'its key')
-    .option('--insecure', 'take any certificate')
-    .option('--will-topic <topic>', 'where a message goes when this client is lost')
-    .option('--will-message <text>', 'that message')
-    .option('--will-qos <level>', 'its QoS', qos)
-    .option('--will-retain', 'keep it for later subscribers')
+    .option('--tenant <tenant>', 'tenant to use; the same as --user TENANT/NAME for an MQTT client')
+    .option('-i, --id <id>', 'client id (default: random)')
+    .option('--session <seconds>', 'use a persistent session with this expiry interval; requires --id', integerFrom(1))
+    .option('--ca <file>', 'CA certificates to trust instead of the system store')
+    .option('--cert <file>', 'client certificate, in PEM format')
+    .option('--key <file>', 'private key of the client certificate')
+    .option('--insecure', 'do not verify the certificate of the broker')
+    .option('--will-topic <topic>', 'topic of the will message')
+    .option('--will-message <text>', 'payload of the will message')
+    .option('--will-qos <level>', 'QoS of the will message: 0, 1 or 2', qos)
+    .option('--will-retain', 'set the retain flag of the will message')
 }
 
 function addRetained(program: Command, finish: Finish): void {
-  const command = withTenant(program.command('retained'), 'whose messages')
-    .description('List retained messages; show, set and clear them.')
+  const command = withTenant(program.command('retained'), 'tenant of the messages')
+    .description('List, show, set or clear retained messages.')
     .argument('[filter]', 'topic filter', '#')
-    .option('--limit <n>', 'at most so many', integerFrom(1), 1000)
+    .option('--limit <n>', 'maximum number of messages', integerFrom(1), 1000)
     .addHelpText(
       'after',
       examples(
@@ -115,26 +110,26 @@ function addRetained(program: Command, finish: Finish): void {
       ),
     )
     .action(async (filter, flags) => finish(await listRetained(filter, flags)))
-  withTenant(command.command('get'), 'whose messages')
-    .description('Print the payload of the retained message of a topic.')
+  withTenant(command.command('get'), 'tenant of the messages')
+    .description('Print the payload of a retained message.')
     .argument('<topic>')
     .addHelpText(
       'after',
       examples('flockmq retained get sensors/kitchen', 'flockmq retained get sensors/kitchen --json'),
     )
     .action(async (topic, _flags, own: Command) => finish(await getRetained(topic, own.optsWithGlobals())))
-  withTenant(command.command('set'), 'whose messages')
-    .description('Retain a message for later subscribers; those that are there are told nothing.')
+  withTenant(command.command('set'), 'tenant of the messages')
+    .description('Store a retained message without delivering it to current subscribers.')
     .argument('<topic>')
-    .argument('<text>', 'its payload')
-    .option('-q, --qos <level>', 'the highest that it is delivered with', qos, 1)
-    .option('--expiry <seconds>', 'how long it is kept', integerFrom(1))
+    .argument('<text>', 'message payload')
+    .option('-q, --qos <level>', 'QoS of the retained message: 0, 1 or 2', qos, 1)
+    .option('--expiry <seconds>', 'message expiry interval', integerFrom(1))
     .addHelpText('after', examples('flockmq retained set sensors/kitchen 21.5 --expiry 3600'))
     .action(async (topic, text, _flags, own: Command) => finish(await setRetained(topic, text, own.optsWithGlobals())))
-  withTenant(command.command('clear'), 'whose messages')
-    .description('Clear the retained messages of a topic, of a filter, or all old ones.')
+  withTenant(command.command('clear'), 'tenant of the messages')
+    .description('Delete retained messages by topic, filter or age.')
     .argument('[filter]', "a topic, or a filter such as 'a/#'")
-    .option('--older-than <seconds>', 'instead of a filter: all that were set before', integerFrom(0))
+    .option('--older-than <seconds>', 'delete all messages older than this, instead of using a filter', integerFrom(0))
     .addHelpText('after', examples("flockmq retained clear 'sensors/#'", 'flockmq retained clear --older-than 86400'))
     .action(async (filter, _flags, own: Command) => finish(await clearRetained(filter, own.optsWithGlobals())))
 }

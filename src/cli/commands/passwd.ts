@@ -9,7 +9,7 @@ export interface PasswdFlags {
   stdin?: boolean
 }
 
-/** Adds, changes or deletes one user of a file for `plugins.auth: file`. */
+/** Adds, updates or deletes a user in the users file of `plugins.auth: file`. */
 export async function passwd(flags: PasswdFlags): Promise<number> {
   const { isTenantName, deleteUser, setPassword, splitUserName } = await import('../../auth/index.ts')
   const name = flags.tenant === undefined ? splitUserName(flags.user) : { tenant: flags.tenant, user: flags.user }
@@ -17,17 +17,17 @@ export async function passwd(flags: PasswdFlags): Promise<number> {
   if (!isTenantName(name.tenant)) {
     throw new CommandError(
       EXIT.usage,
-      `The tenant "${name.tenant}" is not allowed: 1 to 64 letters, digits and _ . : @ -`,
+      `Invalid tenant name "${name.tenant}": use 1 to 64 letters, digits and _ . : @ -`,
     )
   }
   if (flags.delete) {
-    const found = await changing(flags.file, deleteUser(flags.file, name))
+    const found = await withFileErrors(flags.file, deleteUser(flags.file, name))
     if (!found) throw new CommandError(EXIT.failed, `There is no user "${shown}" in "${flags.file}"`)
     process.stdout.write(`deleted ${shown}\n`)
     return EXIT.ok
   }
   const password = await readPassword(flags.stdin === true)
-  const done = await changing(flags.file, setPassword(flags.file, { ...name, password }))
+  const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, password }))
   process.stdout.write(`${done} ${shown}\n`)
   return EXIT.ok
 }
@@ -41,8 +41,8 @@ async function readPassword(fromStdin: boolean): Promise<string> {
   return password
 }
 
-/** One line for what the file system refused. */
-async function changing<Result>(file: string, work: Promise<Result>): Promise<Result> {
+/** Converts a file system error into a one-line {@link CommandError}. */
+async function withFileErrors<Result>(file: string, work: Promise<Result>): Promise<Result> {
   try {
     return await work
   } catch (error) {

@@ -17,7 +17,7 @@ export interface PubFlags extends ClientFlags {
   file?: string
   /** Each line of standard input is a message. */
   lines?: boolean
-  /** All of standard input is one. */
+  /** All of standard input is one message. */
   stdin?: boolean
   empty?: boolean
   expiry?: number
@@ -28,38 +28,38 @@ export interface PubFlags extends ClientFlags {
   json?: boolean
 }
 
-/** Publishes messages as a client does, or through the API. */
+/** Publishes messages as an MQTT client, or through the HTTP API. */
 export async function pub(flags: PubFlags): Promise<number> {
   checkTopic(flags.topic)
   const payloads = payloadsOf(flags)
   const properties = propertiesOf(flags)
-  const place = apiPlaceOf(flags)
-  const wish = { ...flags, properties }
-  const reasons = await (place === null ? asClient(payloads, wish) : throughApi(place, payloads, wish))
+  const place = await apiPlaceOf(flags)
+  const options = { ...flags, properties }
+  const reasons = await (place === null ? asClient(payloads, options) : throughApi(place, payloads, options))
   const refused = [...reasons.keys()].filter((reason) => reason >= 0x80)
   if (flags.json) process.stdout.write(`${JSON.stringify(summaryOf(flags, reasons))}\n`)
-  else if (refused.length === 0) process.stdout.write(`${sentenceOf(flags, reasons)}\n`)
+  else if (refused.length === 0) process.stdout.write(`${formatSummary(flags, reasons)}\n`)
   if (refused.length === 0) return EXIT.ok
   const why = refused.map((reason) => describe(reason)).join(', ')
-  throw new CommandError(EXIT.failed, `The broker did not take every message for "${flags.topic}": ${why}`)
+  throw new CommandError(EXIT.failed, `The broker rejected messages for "${flags.topic}": ${why}`)
 }
 
-/** How many messages were answered with which reason code. */
+/** Number of messages acknowledged with each reason code. */
 type Reasons = ReadonlyMap<number, number>
 
 type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
-type Wish = PubFlags & { properties: PublishProperties }
+type PublishOptions = PubFlags & { properties: PublishProperties }
 
-async function asClient(payloads: Payloads, wish: Wish): Promise<Reasons> {
-  const client = await connectClient(wish)
-  const reasons = await unlessLost(client, publishAll(client, payloads, wish))
+async function asClient(payloads: Payloads, options: PublishOptions): Promise<Reasons> {
+  const client = await connectClient(options)
+  const reasons = await unlessLost(client, publishAll(client, payloads, options))
   await client.end()
   return reasons
 }
 
-/** One after the other, which keeps their order. */
-async function throughApi(place: ApiPlace, payloads: Payloads, wish: Wish): Promise<Reasons> {
-  const { topic, qos, retain = false, expiry, id, properties } = wish
+/** Publishes the messages one at a time, to preserve their order. */
+async function throughApi(place: ApiPlace, payloads: Payloads, options: PublishOptions): Promise<Reasons> {
+  const { topic, qos, retain = false, expiry, id, properties } = options
   const common = {
     ...{ topic, qos, retain, ...showProperties(properties) },
     ...(expiry === undefined ? {} : { expirySeconds: expiry }),
@@ -76,7 +76,7 @@ async function throughApi(place: ApiPlace, payloads: Payloads, wish: Wish): Prom
 async function publishAll(
   client: MqttClient,
   payloads: Payloads,
-  { topic, qos, retain = false, properties }: Wish,
+  { topic, qos, retain = false, properties }: PublishOptions,
 ): Promise<Reasons> {
   const reasons = new Map<number, number>()
   const open = new Set<Promise<void>>()
@@ -86,7 +86,7 @@ async function publishAll(
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
       open.delete(answer)
     })
-    answer.catch(() => {}) // told by the loss of the connection
+    answer.catch(() => {}) // The caller reports the lost connection.
     open.add(answer)
   }
   await Promise.all(open)
@@ -97,7 +97,10 @@ async function publishAll(
 function payloadsOf(flags: PubFlags): Payloads {
   const { message, file, lines, stdin, empty } = flags
   if ([message, file, lines, stdin, empty].filter((given) => given !== undefined).length !== 1) {
-    throw new CommandError(EXIT.usage, 'Say what to publish: one of --message, --file, --stdin, --lines and --empty')
+    throw new CommandError(
+      EXIT.usage,
+      'No payload given: use exactly one of --message, --file, --stdin, --lines and --empty',
+    )
   }
   if (message !== undefined) return [Buffer.from(message)]
   if (file !== undefined) return [readPayload(file)]
@@ -137,7 +140,7 @@ function propertiesOf({ expiry, contentType, responseTopic, correlation, propert
 function toPair(text: string): [string, string] {
   const equals = text.indexOf('=')
   if (equals > 0) return [text.slice(0, equals), text.slice(equals + 1)]
-  throw new CommandError(EXIT.usage, `"${text}" is no property: write --property NAME=VALUE`)
+  throw new CommandError(EXIT.usage, `Invalid user property "${text}": write --property NAME=VALUE`)
 }
 
 function summaryOf({ topic, qos }: PubFlags, reasons: Reasons): object {
@@ -145,10 +148,10 @@ function summaryOf({ topic, qos }: PubFlags, reasons: Reasons): object {
   return { topic, qos, outcomes }
 }
 
-function sentenceOf({ topic, qos }: PubFlags, reasons: Reasons): string {
+function formatSummary({ topic, qos }: PubFlags, reasons: Reasons): string {
   const count = [...reasons.values()].reduce((sum, each) => sum + each, 0)
   const messages = `${count} ${count === 1 ? 'message' : 'messages'} to ${topic}`
   if (qos === 0) return `sent ${messages}`
-  const unheard = reasons.get(REASON.NO_MATCHING_SUBSCRIBERS) ?? 0
-  return `published ${messages}${unheard === 0 ? '' : `; ${unheard === count ? 'nobody' : `for ${unheard} nobody`} has subscribed`}`
+  const unmatched = reasons.get(REASON.NO_MATCHING_SUBSCRIBERS) ?? 0
+  return `published ${messages}${unmatched === 0 ? '' : `; ${unmatched === count ? 'no matching subscribers' : `${unmatched} without matching subscribers`}`}`
 }

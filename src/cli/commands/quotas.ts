@@ -9,14 +9,14 @@ import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { tenantPath } from '../tenant-option.ts'
 
-/** The command about what a tenant uses. */
+/** Adds the `quotas` command. */
 export function addQuotas(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('quotas'))
-    .description('Show what a tenant uses in the whole cluster, and how much it may.')
+    .description("Show a tenant's cluster-wide usage and quotas.")
     .argument('<tenant>')
-    .option('--all', 'also what it neither uses nor has a limit of')
+    .option('--all', 'include resources that are unused and unlimited')
     .option('--json', 'print JSON')
-    .option('--watch', 'look again every second until Ctrl-C')
+    .option('--watch', 'refresh every second until Ctrl-C')
     .addHelpText(
       'after',
       examples('flockmq quotas acme', 'flockmq quotas acme --watch', 'flockmq settings set acme connectionsMax=500'),
@@ -40,15 +40,15 @@ export function formatQuotas({ quotas: shown, silent }: QuotaList): string {
     const part = limit === null ? '' : limit === 0 || used === null ? '-' : `${Math.round((used / limit) * 100)} %`
     return [
       name,
-      used === null ? 'not known' : inWords(quota, used),
-      limit === null ? 'none' : inWords(quota, limit),
+      used === null ? 'unknown' : formatValue(quota, used),
+      limit === null ? 'none' : formatValue(quota, limit),
       part,
     ]
   })
-  const missing = silent.map(({ node, error }) => `Without ${node}: ${error}\n`)
+  const missing = silent.map(({ node, error }) => `Usage on ${node} is not included: ${error}\n`)
   return formatTable([['QUOTA', 'USED', 'LIMIT', ''], ...rows]) + missing.join('')
 }
 
-function inWords({ name }: QuotaInfo, value: number): string {
+function formatValue({ name }: QuotaInfo, value: number): string {
   return formatInteger(SETTINGS[`${name}Max`], value)
 }

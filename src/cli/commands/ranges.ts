@@ -7,19 +7,19 @@ import type { ConfigFlags } from '../load-config.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
-const ACT_MS_MAX = 90_000
-const FIGURES = new Set(['TERM', 'COMMIT', 'APPLIED', 'LAG', 'LOG', 'SIZE', 'WRITES/S', 'QUERIES/S'])
+const ACTION_MS_MAX = 90_000
+const NUMERIC_COLUMNS = new Set(['TERM', 'COMMIT', 'APPLIED', 'LAG', 'LOG', 'SIZE', 'WRITES/S', 'QUERIES/S'])
 const HEADER = ['RANGE', 'NODE', 'KIND', 'ROLE', 'TERM', 'EPOCH', 'COMMIT', 'APPLIED', 'LAG', 'LOG']
 const HEADER_END = ['SIZE', 'WRITES/S', 'QUERIES/S', 'NOTE']
 
 /** Prints the ranges of the cluster with their replicas. */
 export async function ranges(flags: WatchFlags & { service?: string }): Promise<number> {
   const { service = null } = flags
-  const { ranges: found } = await watch(flags, { look: () => askAll(flags, service), format: formatRanges })
+  const { ranges: found } = await watch(flags, { look: () => fetchAll(flags, service), format: formatRanges })
   return found.length > 0 && found.every(({ leader }) => leader !== null) ? EXIT.ok : EXIT.notReady
 }
 
-/** Prints one range in sentences. */
+/** Prints the state of one range with an explanation. */
 export async function explainRange(id: string, flags: ShowFlags): Promise<number> {
   const path = `/ranges/${encodeURIComponent(id)}`
   const explained = await askNode<Explained>(flags, { to: 'explain a range', path })
@@ -27,7 +27,7 @@ export async function explainRange(id: string, flags: ShowFlags): Promise<number
   return explained.range.leader === null ? EXIT.notReady : EXIT.ok
 }
 
-/** Has a range split, handed over, moved or merged, and prints what has become of it. */
+/** Splits, transfers, moves or merges a range, and prints the result. */
 export async function actOnRange(
   id: string,
   act: 'split' | 'transfer' | 'move' | 'merge',
@@ -35,11 +35,11 @@ export async function actOnRange(
   flags: ShowFlags,
 ): Promise<number> {
   const path = `/ranges/${encodeURIComponent(id)}/${act}`
-  const done: Done = await askNode(flags, { to: `${act} a range`, path, method: 'POST', body, msMax: ACT_MS_MAX })
+  const done: Done = await askNode(flags, { to: `${act} a range`, path, method: 'POST', body, msMax: ACTION_MS_MAX })
   return show(flags, done, ({ message }) => `${message}\n`)
 }
 
-async function askAll(flags: ConfigFlags, service: string | null): Promise<Omit<RangeList, 'next'>> {
+async function fetchAll(flags: ConfigFlags, service: string | null): Promise<Omit<RangeList, 'next'>> {
   const found: RangeInfo[] = []
   let nodes: AskedNode[] = []
   let after: string | null = ''
@@ -55,20 +55,20 @@ async function askAll(flags: ConfigFlags, service: string | null): Promise<Omit<
 }
 
 export function formatRanges({ nodes, ranges: found }: Omit<RangeList, 'next'>): string {
-  const headless = found.filter(({ leader }) => leader === null).length
-  const lacking = headless === 0 ? '' : `, ${headless} without a leader`
-  const silent = silence(nodes)
-  const title = `${found.length} ranges on ${nodes.length} nodes${lacking}, * leads\n`
+  const leaderless = found.filter(({ leader }) => leader === null).length
+  const lacking = leaderless === 0 ? '' : `, ${leaderless} without a leader`
+  const silent = formatUnreachable(nodes)
+  const title = `${found.length} ranges on ${nodes.length} nodes${lacking}, * marks the leader\n`
   const rows = found.flatMap((range) => range.replicas.map((replica) => row(range, replica)))
-  return `${title}${silent}${formatTable([[...HEADER, ...HEADER_END], ...rows], FIGURES)}`
+  return `${title}${silent}${formatTable([[...HEADER, ...HEADER_END], ...rows], NUMERIC_COLUMNS)}`
 }
 
-function silence(nodes: readonly AskedNode[]): string {
+function formatUnreachable(nodes: readonly AskedNode[]): string {
   const lines = nodes.filter(({ error }) => error !== null)
-  return lines.map(({ name, error }) => `node ${name} did not answer: ${error}\n`).join('')
+  return lines.map(({ name, error }) => `node ${name} did not respond: ${error}\n`).join('')
 }
 
-/** What is the range's own stands in the row of its leader, or else in the first one. */
+/** Formats one replica. Range-wide values appear in the leader's row, or in the first row if there is no leader. */
 function row(range: RangeInfo, replica: ReplicaInfo): string[] {
   const { id, epoch, term, leader, joint, sizeBytes, writeLoad, queryLoad, replicas } = range
   const { node, kind, role, commit, applied, lag, logBytes, note } = replica
@@ -82,19 +82,19 @@ function row(range: RangeInfo, replica: ReplicaInfo): string[] {
     ...[id, `${node}${leads ? '*' : ''}`, kind, role ?? '-', String(term), `${epoch.version}/${epoch.confVersion}`],
     ...[known(commit), known(applied), known(lag), known(logBytes, formatBytes)],
     ...[own(sizeBytes, formatBytes), own(writeLoad), own(queryLoad)],
-    joint && heads ? `${note}, its replicas change` : note,
+    joint && heads ? `${note}, membership change in progress` : note,
   ]
 }
 
 export function formatExplained({ range, nodes, sentences }: Explained): string {
   const { id, service, epoch, term, leader } = range
-  const where = leader === null ? 'nobody leads' : `${leader.node} leads`
+  const where = leader === null ? 'no leader' : `leader ${leader.node}`
   const lines = [
     `range ${id} of ${service}: ${formatKeys(range)}`,
     `  term ${term}, epoch ${epoch.version}/${epoch.confVersion}, ${where}`,
     ...sentences.map((sentence) => `  ${sentence}`),
   ]
-  return `${lines.join('\n')}\n${silence(nodes)}`
+  return `${lines.join('\n')}\n${formatUnreachable(nodes)}`
 }
 
 function formatKeys({ start, end }: RangeInfo): string {
@@ -103,7 +103,7 @@ function formatKeys({ start, end }: RangeInfo): string {
   return end === null ? `keys from ${start}` : `keys from ${start} to before ${end}`
 }
 
-/** By service, then in the order of their keys, in hexadecimal. */
+/** Orders ranges by service, then by start key (in hexadecimal). */
 function byKeys(a: RangeInfo, b: RangeInfo): number {
   return compare(a.service, b.service) || compare(a.start ?? '', b.start ?? '') || compare(a.id, b.id)
 }

@@ -20,19 +20,19 @@ export interface RecoverFlags {
 interface Recovered {
   path: string
   hostId: string
-  /** What was asked for, done or not. */
+  /** The selected ranges, whether or not they were recovered. */
   ranges: readonly Recovery[]
   done: boolean
 }
 
 /**
- * Makes this folder's replicas the only voters of ranges whose majority is lost for ever. Refused while a node runs there;
- * without `yes` it only tells what it would do.
+ * Makes the replicas in this data directory the only voters of ranges that have permanently lost quorum. Fails if a
+ * node is running there. Without `yes`, it only prints the plan.
  */
 export async function recover(path: string, flags: RecoverFlags): Promise<number> {
   const wanted = flags.range ?? []
   if (wanted.length === 0 && flags.all !== true) {
-    throw new CommandError(EXIT.usage, 'Which ranges? Name them with --range ID, or take --all that are in the folder')
+    throw new CommandError(EXIT.usage, 'No ranges selected: use --range ID or --all')
   }
   const folder = openUsedFolder(path)
   try {
@@ -45,14 +45,14 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
   }
 }
 
-/** @param wanted null: all */
+/** @param wanted range ids, or null for all ranges */
 async function recoverFolder(folder: DataFolder, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
   const { openEngine, storePath } = await import('../../node/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
   if (!existsSync(storePath(folder.path))) {
     throw new CommandError(
       EXIT.failed,
-      `"${folder.path}" holds no ranges: its node kept them in memory, or never had any`,
+      `"${folder.path}" contains no ranges: its node used the memory engine, or never had a replica`,
     )
   }
   const { config } = loadFlags({ data: folder.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
@@ -64,7 +64,10 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
     const missing = (wanted ?? []).filter((id) => !known.some(({ range }) => range === id))
     if (missing.length > 0) {
       const there = known.map(({ range }) => range).join(', ') || 'none'
-      throw new CommandError(EXIT.usage, `There is no range "${missing[0]}" in "${folder.path}"; there are ${there}`)
+      throw new CommandError(
+        EXIT.usage,
+        `There is no range "${missing[0]}" in "${folder.path}"; available ranges: ${there}`,
+      )
     }
     const running = force === true ? new Map<string, string>() : await runningNodes(folder, known)
     const ranges = known
@@ -75,7 +78,7 @@ async function recoverFolder(folder: DataFolder, wanted: readonly string[] | nul
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
-    // All or none: a range whose neighbours are another node's is no worse off, one that is half recovered is.
+    // Write all ranges in one atomic batch: a partly recovered range would be worse than an unrecovered one.
     const writes = todo.flatMap((recovery) => recoveryWrites(engine, folder.hostId, recovery))
     await engine.write({ writes, sync: true })
     return { ranges, done: true }
@@ -103,11 +106,17 @@ function objection(voters: readonly string[], self: string, running: ReadonlyMap
 export function formatRecovered({ path, hostId, ranges, done }: Recovered): string {
   const rows = ranges.map(({ range, role, others, applied, commit, last, lastTerm, changes, refused, alone }) => {
     const what =
-      refused !== null ? `CANNOT: ${refused}` : alone ? 'is alone already' : done ? 'recovered' : 'would be recovered'
-    const figures = [applied, commit, last, lastTerm, changes].map(String)
-    return [range, role ?? '-', ...figures, others.join(',') || '-', what]
+      refused !== null
+        ? `CANNOT: ${refused}`
+        : alone
+          ? 'already the only voter'
+          : done
+            ? 'recovered'
+            : 'would be recovered'
+    const numbers = [applied, commit, last, lastTerm, changes].map(String)
+    return [range, role ?? '-', ...numbers, others.join(',') || '-', what]
   })
-  const header = ['RANGE', 'WAS', 'APPLIED', 'COMMIT', 'LAST', 'LAST TERM', 'CHANGES DROPPED', 'GIVEN UP ON', '']
+  const header = ['RANGE', 'WAS', 'APPLIED', 'COMMIT', 'LAST', 'LAST TERM', 'CHANGES DROPPED', 'REMOVED NODES', '']
   const table = formatTable([header, ...rows])
   const todo = ranges.filter(({ refused, alone }) => refused === null && !alone).length
   const title = `${path}, host ${hostId}\n`
@@ -116,14 +125,14 @@ export function formatRecovered({ path, hostId, ranges, done }: Recovered): stri
 
 function warning(done: boolean): string {
   const lines = [
-    'WARNING: a majority of these ranges is given up for ever.',
+    'WARNING: this permanently removes a majority of the voters of these ranges.',
     '  If the missing nodes are only down and their disks are intact, restart them instead: that loses nothing.',
-    '  What was acknowledged to clients and had not reached this node yet IS LOST.',
+    '  Writes that were acknowledged to clients but had not reached this node ARE LOST.',
     '  Do this on ONE node for each range: the one with the highest LAST TERM, and among those the highest LAST.',
-    '  The nodes under GIVEN UP ON must NEVER be started again with their old data: empty their folders first.',
+    '  NEVER restart the REMOVED NODES with their old data: empty their data directories first.',
     done
-      ? 'Done. Start this node: it serves these ranges alone, and they are copied to other nodes as the balancers see fit.'
-      : 'Nothing was changed. Do it with --yes.',
+      ? 'Done. Start this node: it is now the only voter of these ranges, and the balancers will replicate them to other nodes.'
+      : 'Nothing was changed. Repeat the command with --yes to apply it.',
   ]
   return `${lines.join('\n')}\n`
 }

@@ -12,7 +12,7 @@ interface Page {
 
 const CLEAR_MS_MAX = 60_000
 
-/** Prints what is retained, in the order of topics. */
+/** Lists retained messages, sorted by topic. */
 export async function listRetained(filter: string, flags: TenantFlags & { limit: number }): Promise<number> {
   const found: ShownMessage[] = []
   let after: string | null = ''
@@ -28,7 +28,7 @@ export async function listRetained(filter: string, flags: TenantFlags & { limit:
   return show(flags, list, ({ messages, more }) => formatRetained(messages, more, Date.now()))
 }
 
-/** Prints the payload as it is. */
+/** Prints the raw payload of one retained message. */
 export async function getRetained(topic: string, flags: TenantFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/retained/message?${new URLSearchParams({ topic })}`
   const message: ShownMessage = await askNode(flags, { to: 'show a retained message', path })
@@ -54,7 +54,7 @@ export async function setRetained(
   return show(flags, { result }, () => formatLine(`${result} ${topic}`))
 }
 
-/** Clears the messages of one topic, or with wildcards of all that match, page by page. */
+/** Clears retained messages by topic, filter or age. */
 export async function clearRetained(filter: string | undefined, flags: TenantFlags & { olderThan?: number }) {
   const cleared = filter === undefined ? await expire(flags) : await clearMatching(filter, flags)
   return show(flags, { cleared }, () => `cleared ${cleared} retained ${cleared === 1 ? 'message' : 'messages'}\n`)
@@ -76,7 +76,10 @@ async function clearMatching(filter: string, flags: TenantFlags): Promise<number
 async function expire(flags: TenantFlags & { olderThan?: number }): Promise<number> {
   const { olderThan: olderThanSeconds } = flags
   if (olderThanSeconds === undefined) {
-    throw new CommandError(EXIT.usage, "Say what to clear: a topic, a filter such as 'a/#', or --older-than SECONDS")
+    throw new CommandError(
+      EXIT.usage,
+      "Nothing selected to clear: give a topic, a filter such as 'a/#', or --older-than SECONDS",
+    )
   }
   const path = `${tenantPath(flags.tenant)}/retained/expire`
   const request = { to: 'clear old retained messages', path, method: 'POST', msMax: CLEAR_MS_MAX } as const
@@ -89,7 +92,7 @@ export function payloadOf({ payload = '', payloadBase64 }: ShownMessage): Buffer
 }
 
 export function formatRetained(messages: readonly ShownMessage[], more: boolean, nowMs: number): string {
-  if (messages.length === 0) return 'nothing is retained there\n'
+  if (messages.length === 0) return 'No retained messages found.\n'
   const rows = messages.map(({ topic, bytes, qos, time, expirySeconds }) => [
     topic,
     formatBytes(bytes),
@@ -98,5 +101,5 @@ export function formatRetained(messages: readonly ShownMessage[], more: boolean,
     expirySeconds === undefined ? '-' : `in ${formatAge(expirySeconds * 1000)}`,
   ])
   const table = formatTable([['TOPIC', 'SIZE', 'QOS', 'AGE', 'EXPIRES'], ...rows], new Set(['SIZE', 'QOS']))
-  return more ? `${table}There are more: see --limit, or a narrower filter\n` : table
+  return more ? `${table}More messages exist: raise --limit or narrow the filter\n` : table
 }

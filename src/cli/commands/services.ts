@@ -6,14 +6,14 @@ import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
 
 interface ServiceList {
-  /** By the service's name. */
+  /** Instances by service name. */
   services: Record<string, ServiceInstance[]>
 }
 
-/** Prints where each service runs. */
+/** Prints the nodes on which each service runs. */
 export async function services(flags: WatchFlags): Promise<number> {
   const look = async () => {
-    const { members } = await askNode<MemberList>(flags, { to: 'list its members', path: '/members' })
+    const { members } = await askNode<MemberList>(flags, { to: 'list the members', path: '/members' })
     const found = await askNode<ServiceList>(flags, { to: 'list services', path: '/services' })
     const nameOf = (node: string) => members.find(({ id }) => id === node)?.name ?? node
     return Object.values(found.services)
@@ -25,12 +25,12 @@ export async function services(flags: WatchFlags): Promise<number> {
 }
 
 export function formatServices(instances: readonly (ServiceInstance & { name: string })[]): string {
-  const figures = ['WEIGHT', 'LOAD']
+  const numericColumns = ['WEIGHT', 'LOAD']
   const rows = instances.map(({ service, name, address, version, draining, weight, load, tags }) => {
     const state = draining ? 'draining' : 'serves'
     const share = [String(weight), `${Math.round(load * 100)} %`]
     return [service, name, state, address, version, ...share, tags.join(', ') || '-']
   })
-  const header = ['SERVICE', 'NODE', 'STATE', 'ADDRESS', 'VERSION', ...figures, 'TAGS']
-  return formatTable([header, ...rows], new Set(figures))
+  const header = ['SERVICE', 'NODE', 'STATE', 'ADDRESS', 'VERSION', ...numericColumns, 'TAGS']
+  return formatTable([header, ...rows], new Set(numericColumns))
 }

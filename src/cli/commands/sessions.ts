@@ -5,7 +5,7 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
-import { clientPath, type TenantFlags, tenantPath } from '../tenant-option.ts'
+import { clientPath, type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.ts'
 import { askSubscriptions } from './subscriptions.ts'
 
 interface ListFlags extends TenantFlags, WatchFlags {
@@ -20,15 +20,15 @@ interface ListFlags extends TenantFlags, WatchFlags {
 const PAGE = 1_000
 const EXPIRE_MS_MAX = 60_000
 
-/** Prints sessions. */
 export async function listSessions(flags: ListFlags): Promise<number> {
-  if (flags.online && flags.offline) throw new CommandError(EXIT.usage, 'Give --online or --offline, not both')
-  await watch(flags, { look: () => askSessions(flags), format: (list) => formatSessions(list, Date.now()) })
+  if (flags.online && flags.offline) throw new CommandError(EXIT.usage, 'Use --online or --offline, not both')
+  const format = withTenantTitle(flags, (list: SessionList) => formatSessions(list, Date.now()))
+  await watch(flags, { look: () => fetchSessions(flags), format })
   return EXIT.ok
 }
 
-/** Page by page, until there are as many as asked for. */
-async function askSessions(flags: ListFlags): Promise<SessionList> {
+/** Fetches pages of sessions until `--limit` is reached. */
+async function fetchSessions(flags: ListFlags): Promise<SessionList> {
   const { online, offline, prefix, node, after = '', limit } = flags
   const state = online ? 'online' : offline ? 'offline' : undefined
   const chosen = Object.entries({ state, prefix, node }).filter((each): each is [string, string] => Boolean(each[1]))
@@ -60,7 +60,7 @@ export async function showSession(client: string, flags: TenantFlags & WatchFlag
   return EXIT.ok
 }
 
-/** Ends a connection, and the session too with `remove`. */
+/** Disconnects a client. With `remove`, also deletes its session. */
 export async function endSession(
   client: string,
   flags: TenantFlags & { remove?: true; to?: string; permanent?: boolean },
@@ -74,7 +74,7 @@ export async function endSession(
   return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
 }
 
-/** Ends idle sessions, some thousand a call. */
+/** Deletes idle sessions. Each API request handles a few thousand. */
 export async function expireSessions(flags: TenantFlags & { idle: number }): Promise<number> {
   let expired = 0
   for (let after: string | null = ''; after !== null; ) {

@@ -1,6 +1,8 @@
 import type { Command } from 'commander'
 import type { SettingInfo, SettingList } from '../../admin/tenants/settings-admin.ts'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
+import { nearest } from '../../config/keys.ts'
+import { SETTINGS } from '../../tenant/index.ts'
 import { askNode } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -11,13 +13,13 @@ import { printWarnings } from './config-check.ts'
 
 type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }
 
-/** The commands about tenants' settings. */
+/** Adds the commands that show and change tenant settings. */
 export function addSettings(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('settings'))
-    .description('List the settings of a tenant with who says them, or those that hold for all tenants; change them.')
-    .argument('[tenant]', 'left out: what holds for all tenants that have none of their own')
-    .option('--changed', 'only those that differ from what is built in')
-    .option('--explain', 'with what each is for, and what it may be')
+    .description('List or change tenant settings.')
+    .argument('[tenant]', 'tenant name; omit it to list the defaults for all tenants')
+    .option('--changed', 'only settings that differ from the built-in default')
+    .option('--explain', 'include the description and allowed values of each setting')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -34,19 +36,23 @@ export function addSettings(program: Command, finish: (exitCode: number) => void
     withNode(command.command(name))
       .description(description)
       .usage(`[options] <tenant> ${words}`)
-      .argument('<words...>', `the tenant, then ${words}; with --all-tenants no tenant`)
-      .option('--all-tenants', 'for all tenants that have none of their own')
-      .option('--if-version <number>', 'only if this is still the version, as --json shows it', integerFrom(0))
+      .argument('<words...>', `the tenant, then ${words}; omit the tenant with --all-tenants`)
+      .option('--all-tenants', 'change the defaults for all tenants')
+      .option(
+        '--if-version <number>',
+        'fail unless the settings still have this version (shown by --json)',
+        integerFrom(0),
+      )
       .addHelpText('after', examples(...shown))
       .action(async (given, _flags, own: Command) => {
         finish(await change(given, own.optsWithGlobals(), name === 'set' ? valuesIn : nullsIn))
       })
   add(
-    ...['set', 'Set some settings of a tenant in the whole cluster: all or none.', '<key=value...>'],
+    ...['set', 'Change tenant settings atomically, for the whole cluster.', '<key=value...>'],
     ...['flockmq settings set acme maximumQos=1', 'flockmq settings set --all-tenants sessionExpirySecondsMax=1d'],
   )
   add(
-    ...['unset', 'Take settings of a tenant back to what they would be without.', '<key...>'],
+    ...['unset', 'Reset tenant settings to their inherited values.', '<key...>'],
     ...['flockmq settings unset acme maximumQos', 'flockmq settings unset --all-tenants sessionExpirySecondsMax'],
   )
 }
@@ -69,11 +75,13 @@ async function change(
   const tenant = flags.allTenants ? null : words[0]!
   const changes = flags.allTenants ? words : words.slice(1)
   if (tenant?.includes('=') || changes.length === 0) {
-    throw new CommandError(EXIT.usage, 'Name the tenant first, then its settings; or give --all-tenants')
+    throw new CommandError(EXIT.usage, 'Give the tenant name followed by its settings, or use --all-tenants')
   }
   const body = { settings: read(changes), ...(flags.ifVersion === undefined ? {} : { version: flags.ifVersion }) }
   const request = { to: 'change settings', method: 'PUT', path: pathOf(tenant), body } as const
-  const list = await askNode<SettingList>(flags, request)
+  const list = await askNode<SettingList>(flags, request).catch((error) => {
+    throw withSuggestions(error, Object.keys(body.settings))
+  })
   printWarnings(list.warnings ?? [])
   return show(
     flags,
@@ -82,12 +90,35 @@ async function change(
   )
 }
 
+/** Adds a suggestion for each misspelled setting that the error names. The node validates: it may know newer settings. */
+function withSuggestions(error: unknown, names: readonly string[]): unknown {
+  if (!(error instanceof CommandError)) return error
+  const suggestions = names.flatMap((name) => {
+    if (Object.hasOwn(SETTINGS, name) || !error.message.includes(JSON.stringify(name))) return []
+    const similar = similarSetting(name)
+    return similar === null ? [] : `Did you mean ${similar} instead of ${name}?`
+  })
+  return new CommandError(error.exitCode, [error.message, ...suggestions].join('\n'), { cause: error })
+}
+
+/** Finds a setting with the same words in another order, as `connectionsMax` for `max_connections`, or else a near spelling. */
+function similarSetting(name: string): string | null {
+  const wordsOf = (text: string) =>
+    text
+      .split(/[_-]|(?<=[a-z])(?=[A-Z])/)
+      .map((word) => word.toLowerCase())
+      .sort()
+      .join()
+  const known = Object.keys(SETTINGS)
+  return known.find((setting) => wordsOf(setting) === wordsOf(name)) ?? nearest(name, known)
+}
+
 function valuesIn(words: readonly string[]): Record<string, string> {
   return Object.fromEntries(
     words.map((word) => {
       const cut = word.indexOf('=')
       if (cut > 0) return [word.slice(0, cut), word.slice(cut + 1)]
-      throw new CommandError(EXIT.usage, `"${word}" is no setting with its value, such as maximumQos=1`)
+      throw new CommandError(EXIT.usage, `Invalid setting "${word}": write KEY=VALUE, such as maximumQos=1`)
     }),
   )
 }
@@ -103,7 +134,7 @@ function pathOf(tenant: string | null): string {
 export function formatSettings({ settings: shown }: SettingList): string {
   const rows = shown.map((setting) => {
     const { name, value, source } = setting
-    return [name, inWords(setting, value), source.replaceAll('-', ' '), inWords(setting, setting.default)]
+    return [name, formatValue(setting, value), source.replaceAll('-', ' '), formatValue(setting, setting.default)]
   })
   return formatTable([['SETTING', 'VALUE', 'SOURCE', 'DEFAULT'], ...rows])
 }
@@ -116,6 +147,6 @@ function explainSettings(list: SettingList): string {
   return `${header}\n${explained.join('')}`
 }
 
-function inWords(setting: SettingInfo, value: SettingInfo['value']): string {
+function formatValue(setting: SettingInfo, value: SettingInfo['value']): string {
   return setting.type === 'integer' ? formatInteger(setting, value as number) : String(value)
 }

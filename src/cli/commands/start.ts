@@ -38,25 +38,25 @@ async function runNode(
 ): Promise<number> {
   const { createLogger } = await import('../../telemetry/logging.ts')
   const log = createLogger(config.log)
-  // What it prints is a log, too: see createLogger.
+  // Standard output is the log, and a failed log write must not stop the node. See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
-  // In the background: see `startDaemon`.
+  // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
   if (process.send !== undefined) boundLogFile(join(folder.path, LOG_FILE))
   watchCrashes(log)
-  const stopAsked = watchSignals(log)
-  warnOfSurroundings(config, folder.lock, log)
+  const stopRequested = watchSignals(log)
+  warnAboutEnvironment(config, folder.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')
   const context = { log, hostId: folder.hostId, dataPath: folder.path, version: version(), refuse }
   const starting = startNode(config, context)
-  const node = await Promise.race([starting, stopAsked])
+  const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
     folder.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
-    if ((await Promise.race([node.admitted(), stopAsked])) !== 'stop') {
+    if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
       announce(node, config, { log, path: folder.path, startedMs })
       await tellParent({ type: 'ready', pid: process.pid })
     }
-    await Promise.race([stopAsked, node.left])
+    await Promise.race([stopRequested, node.left])
   }
   return await stopWithin(config.node.stopSecondsMax, starting, log)
 }
@@ -74,38 +74,41 @@ async function stopWithin(seconds: number, starting: Promise<RunningNode>, log: 
   const stopping = starting.then((node) => node.stop())
   const timeout = new Promise<symbol>((resolve) => setTimeout(resolve, seconds * 1000, overdue).unref())
   if ((await Promise.race([stopping, timeout])) === overdue) {
-    log.error({ seconds }, 'The stop took longer than node.stopSecondsMax: the process ends now')
+    log.error({ seconds }, 'Shutdown timed out (node.stopSecondsMax): exiting now')
     return EXIT.failed
   }
   log.info({}, 'Stopped')
   return EXIT.ok
 }
 
-/** Resolves at the first signal; the second one ends the process at once. */
+/** Resolves on the first stop signal. A second signal exits the process immediately. */
 function watchSignals(log: Logger): Promise<'stop'> {
   return new Promise((resolve) => {
-    let asked = false
+    let signalled = false
     const onSignal = (signal: NodeJS.Signals) => {
-      if (asked) {
-        log.warn({ signal }, 'Second signal: the process ends now')
+      if (signalled) {
+        log.warn({ signal }, 'Second stop signal received: exiting now')
         process.exit(EXIT.failed)
       }
-      asked = true
+      signalled = true
       log.info({ signal }, 'Stopping')
       resolve('stop')
     }
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
-    // The terminal was closed. Without one it comes to daemons to read their files again, and from a shell to what
-    // `nohup` began, which Node does not respect.
+    // On a terminal, SIGHUP means that the terminal was closed. Otherwise it is ignored: it is either a reload request,
+    // or comes from a shell to a process started with `nohup`, which Node does not respect.
     if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
-    else process.on('SIGHUP', (signal) => log.info({ signal }, 'Ignored: settings change by `flockmq settings`'))
+    else
+      process.on('SIGHUP', (signal) =>
+        log.info({ signal }, 'SIGHUP ignored: use `flockmq settings` or restart the node'),
+      )
   })
 }
 
-/** What nobody caught is our mistake: the process tells it and ends, because its state can no longer be trusted. */
+/** Logs an uncaught error and exits. Such an error is a bug, after which the process state cannot be trusted. */
 function watchCrashes(log: Logger): void {
   const crash = (error: unknown) => {
-    log.error({ err: error }, 'The process ends: an error that nobody expected')
+    log.error({ err: error }, 'Uncaught error: exiting')
     process.exit(EXIT.failed)
   }
   process.on('uncaughtException', crash)
@@ -137,12 +140,15 @@ function announce(node: RunningNode, config: Config, facts: StartFacts): void {
   process.stdout.write(`${lines.join('\n')}\n`)
 }
 
-/** What else keeps it from serving passes by itself, and soon. */
+/**
+ * Returns the reasons why the node has not joined a cluster yet. Other causes of unreadiness clear quickly on their
+ * own.
+ */
 function waitsFor(node: RunningNode): { message: string }[] {
   return node.health().reasons.filter(({ part }) => part === 'cluster')
 }
 
-/** As soon as it has found the others. */
+/** Prints the `ready` line once the node has joined a cluster. */
 function announceReady(node: RunningNode, config: Config, { log, startedMs }: StartFacts): void {
   const timer = setInterval(async () => {
     if (waitsFor(node).length > 0) return
@@ -154,13 +160,13 @@ function announceReady(node: RunningNode, config: Config, { log, startedMs }: St
   }, READY_POLL_MS).unref()
 }
 
-function warnOfSurroundings(config: Config, lock: FolderLock, log: Logger): void {
+function warnAboutEnvironment(config: Config, lock: FolderLock, log: Logger): void {
   if (!lock.heldByKernel) {
     log.warn({}, 'File locks are not available here: nothing stops another container from using this data directory')
   }
-  if (process.getuid?.() === 0) log.warn({}, 'Running as root: a user of its own, without privileges, is enough')
+  if (process.getuid?.() === 0) log.warn({}, 'Running as root: use an unprivileged user instead')
   const filesMax = openFilesMax()
   if (filesMax < Math.min(config.mqtt.limits.connectionsMax, 10_000)) {
-    log.warn({ filesMax }, 'The limit of open files allows few connections: raise it (ulimit -n, LimitNOFILE)')
+    log.warn({ filesMax }, 'The open file limit restricts connections: raise it (ulimit -n, LimitNOFILE)')
   }
 }

@@ -4,13 +4,14 @@ import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import type { ListenerInfo } from '../../node/contract.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import { getJson } from '../api-client.ts'
+import { findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { type NodeFlags, requireHolder, type Target, targetOf } from '../target.ts'
+import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
 const POLL_MS = 50
 
-/** Asks the node on the data folder to stop, and waits until its process is gone. */
+/** Sends SIGTERM to the node that holds the data directory, and waits for its process to exit. */
 export async function stop(flags: ConfigFlags & { timeout: number }): Promise<number> {
   const { config } = loadFlags(flags, ['node.data'])
   const holder = requireHolder(config.node.data)
@@ -18,7 +19,7 @@ export async function stop(flags: ConfigFlags & { timeout: number }): Promise<nu
   const endMs = performance.now() + flags.timeout * 1000
   while (isAlive(holder)) {
     if (performance.now() > endMs) {
-      throw new CommandError(EXIT.failed, `Process ${holder.pid} still runs after ${flags.timeout} seconds`)
+      throw new CommandError(EXIT.failed, `Process ${holder.pid} is still running after ${flags.timeout} seconds`)
     }
     await delay(POLL_MS)
   }
@@ -26,10 +27,10 @@ export async function stop(flags: ConfigFlags & { timeout: number }): Promise<nu
   return EXIT.ok
 }
 
-/** What a node tells of itself. */
+/** The response of `GET /api/v1/status`. */
 export interface NodeStatus {
   connections: number
-  /** Absent: an older version tells none. */
+  /** Absent from nodes of an older release. */
   tags?: readonly string[]
   cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
   listeners: ListenerInfo[]
@@ -39,24 +40,24 @@ export interface NodeStatus {
 }
 
 interface Status {
-  /** Null: it was named by its address. */
+  /** Null if the node was selected by URL. */
   pid: number | null
   api: string
   ready: boolean
   degraded: boolean
   reasons: Health['reasons']
-  /** Nothing, where its token is not known. */
+  /** Empty if the request for details failed, for example without a valid token. */
   details: Partial<NodeStatus>
 }
 
-/** Prints how a node does. */
+/** Prints the readiness, cluster and listeners of a node. */
 export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
-  const found = await askStatus(targetOf(flags))
+  const found = await fetchStatus(await findTarget(flags))
   process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
   return found.ready ? EXIT.ok : EXIT.notReady
 }
 
-async function askStatus(target: Target): Promise<Status> {
+async function fetchStatus(target: Target): Promise<Status> {
   const { pid, api } = target
   const unreachable = (message: string): Status => {
     return { pid, api, ready: false, degraded: false, reasons: [{ part: 'api', message }], details: {} }
@@ -68,7 +69,7 @@ async function askStatus(target: Target): Promise<Status> {
     const { ready, degraded = false, reasons } = health
     return { pid, api, ready, degraded, reasons, details: details as Partial<NodeStatus> }
   } catch (error) {
-    return unreachable(`${api} does not answer: ${(error as Error).message}`)
+    return unreachable(`${api} is unreachable: ${(error as Error).message}`)
   }
 }
 
@@ -78,7 +79,7 @@ function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): 
   return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
 }
 
-/** What keeps a node from serving, its cluster, and where it listens. */
+/** Formats a node's health problems, cluster, failure tolerance and listeners. */
 export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
   const { cluster, tolerance, listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)

@@ -4,9 +4,9 @@ import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
-const FIGURES = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
+const NUMERIC_COLUMNS = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
 
-/** Prints what the store of each node holds, and how much room it has. */
+/** Prints the size, free space and replica counts of each node's store. */
 export async function stores(flags: WatchFlags): Promise<number> {
   const look = () => askNode<StoreList>(flags, { to: 'list the stores', path: '/stores' })
   await watch(flags, { look, format: formatStores })
@@ -19,7 +19,7 @@ export function formatStores({ stores: found }: StoreList): string {
     const free = freeBytes === null ? '-' : formatBytes(freeBytes)
     return [node, zone ?? '-', stateOf(store), free, formatBytes(sizeBytes), String(replicas), String(leaders)]
   })
-  return formatTable([['NODE', 'ZONE', 'STATE', ...FIGURES], ...rows], new Set(FIGURES))
+  return formatTable([['NODE', 'ZONE', 'STATE', ...NUMERIC_COLUMNS], ...rows], new Set(NUMERIC_COLUMNS))
 }
 
 function stateOf({ alive, stopped, full, draining, decommissioning }: StoreInfo): string {

@@ -14,26 +14,26 @@ export interface SubFlags extends ClientFlags {
   topic: string[]
   qos: QoS
   verbose?: boolean
-  /** After so many messages it ends. */
+  /** Exit after this many messages. */
   count?: number
-  /** Seconds after which it ends. */
+  /** Exit after this many seconds. */
   timeout?: number
-  /** False: only what is published from now on. */
+  /** False skips existing retained messages. */
   retained: boolean
   json?: boolean
 }
 
-/** Prints the messages of some filters as a client gets them, or the API tells them, until there were enough or a signal comes. */
+/** Subscribes over MQTT or the HTTP API and prints messages until `--count`, `--timeout` or a signal ends it. */
 export async function sub(flags: SubFlags): Promise<number> {
   const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
   const { count = Number.POSITIVE_INFINITY } = flags
-  const place = apiPlaceOf(flags)
+  const place = await apiPlaceOf(flags)
   const printed = await (place === null ? asClient(subscriptions, flags) : throughApi(place, flags))
   if (printed >= count || count === Number.POSITIVE_INFINITY) return EXIT.ok
-  throw new CommandError(EXIT.failed, `${printed} of ${count} messages came`)
+  throw new CommandError(EXIT.failed, `Received only ${printed} of ${count} messages`)
 }
 
-/** Resolves with how many were printed. */
+/** Subscribes over MQTT. Resolves with the number of messages printed. */
 async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise<number> {
   const { count = Number.POSITIVE_INFINITY } = flags
   let printed = 0
@@ -46,22 +46,22 @@ async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise
     if (++printed >= count) enough()
     return printed < count
   })
-  const forget = whenOver(flags, enough)
+  const cancel = onStop(flags, enough)
   try {
     await unlessLost(client, subscribe(client, subscriptions))
     await unlessLost(client, ended)
   } finally {
-    forget()
+    cancel()
   }
   await client.end()
   return printed
 }
 
-/** The same. */
+/** Subscribes over the HTTP API. Resolves with the number of messages printed. */
 async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
   const { topic: filters, retained, count = Number.POSITIVE_INFINITY, json } = flags
   const over = new AbortController()
-  const forget = whenOver(flags, () => over.abort())
+  const cancel = onStop(flags, () => over.abort())
   let printed = 0
   try {
     for await (const message of readOverApi(place, { filters, retained }, over.signal)) {
@@ -69,14 +69,14 @@ async function throughApi(place: ApiPlace, flags: SubFlags): Promise<number> {
       if (++printed >= count) break
     }
   } finally {
-    forget()
+    cancel()
     over.abort()
   }
   return printed
 }
 
-/** Calls back at a signal, or when the time is over. The returned function ends that. */
-function whenOver({ timeout }: SubFlags, over: () => void): () => void {
+/** Calls `over` on a stop signal or when `--timeout` expires. Returns a function that cancels both. */
+function onStop({ timeout }: SubFlags, over: () => void): () => void {
   const signals = ['SIGINT', 'SIGTERM'] as const
   for (const signal of signals) process.once(signal, over)
   const timer = timeout === undefined ? undefined : setTimeout(over, timeout * 1000)
@@ -93,19 +93,19 @@ async function subscribe(client: MqttClient, subscriptions: Subscription[]): Pro
   const { filter } = subscriptions[refused]!
   throw new CommandError(
     EXIT.failed,
-    `The broker refuses the subscription to "${filter}": ${describe(reasons[refused]!)}`,
+    `The broker rejected the subscription to "${filter}": ${describe(reasons[refused]!)}`,
   )
 }
 
 function subscriptionOf(filter: string, { qos, retained }: SubFlags): Subscription {
   if (!isValidTopicFilter(filter)) {
-    const rule = '+ stands for one level, and # for all that follow, at the end'
-    throw new CommandError(EXIT.usage, `"${filter}" is no topic filter: ${rule}`)
+    const rule = '+ and # must each fill a whole level, and # must be last'
+    throw new CommandError(EXIT.usage, `Invalid topic filter "${filter}": ${rule}`)
   }
   return { filter, qos, noLocal: false, retainAsPublished: false, retainHandling: retained ? 0 : 2 }
 }
 
-/** The payload as it came; with `json` in the words of the HTTP API. */
+/** Formats a message as its raw payload, or with `--json` in the format of the HTTP API. */
 function format(message: Publish, flags: SubFlags): string | Buffer {
   const { topic, payload, qos, retain, properties } = message
   if (!flags.json) return lineOf(topic, payload, flags)

@@ -8,13 +8,13 @@ import { clientPath, type TenantFlags } from '../tenant-option.ts'
 
 const PAGE = '1000'
 
-/** Prints what a client has subscribed to. */
+/** Prints the subscriptions of a client. */
 export async function listSubscriptions(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
   await watch(flags, { look: () => askSubscriptions(client, flags), format: formatSubscriptions })
   return EXIT.ok
 }
 
-/** All pages. */
+/** Fetches all pages of a client's subscriptions. */
 export async function askSubscriptions(
   client: string,
   flags: TenantFlags,
@@ -44,5 +44,5 @@ export async function addSubscription(
 export async function removeSubscription(client: string, filter: string, flags: TenantFlags): Promise<number> {
   const path = `${clientPath(client, flags)}/subscriptions?${new URLSearchParams({ filter })}`
   const removed = await askNode(flags, { to: 'unsubscribe a client', path, method: 'DELETE' })
-  return show(flags, removed, () => formatLine(`${client} is not subscribed to ${filter} any more`))
+  return show(flags, removed, () => formatLine(`${client} is unsubscribed from ${filter}`))
 }

@@ -5,7 +5,7 @@ import { type WatchFlags, watch } from '../output.ts'
 import { formatSilent } from '../session-tables.ts'
 import { formatLine, formatTable } from '../table.ts'
 
-/** Prints the tenants that anything is known of. */
+/** Prints the tenants that have connections, stored data or custom settings. */
 export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
   const { after = '', limit } = flags
   const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
@@ -19,6 +19,6 @@ export function formatTenants({ tenants: found, next, silent }: TenantList): str
   })
   const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']
   const table = formatTable([['TENANT', ...counts, 'SETTINGS'], ...rows], new Set(counts))
-  const more = next === null ? '' : formatLine(`There are more: --after ${next}, or a larger --limit`)
+  const more = next === null ? '' : formatLine(`More tenants exist: use --after ${next} or raise --limit`)
   return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatSilent(silent)}`
 }

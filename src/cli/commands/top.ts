@@ -6,12 +6,12 @@ import { formatSilent } from '../session-tables.ts'
 import { formatBytes, formatTable } from '../table.ts'
 import { tenantPath } from '../tenant-option.ts'
 
-/** Prints who is busy, as of the last second. */
+/** Prints the busiest clients and tenants of the last second. */
 export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
   const { tenant, limit } = flags
   const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
-  const look = () => askNode<Top>(flags, { to: 'tell who is busy', path })
-  // The node looks for a second each time.
+  const look = () => askNode<Top>(flags, { to: 'list the busiest clients', path })
+  // No delay between refreshes: each request already samples for one second.
   await watch(flags, { look, format: formatTop, everyMs: 0 })
   return EXIT.ok
 }
@@ -19,7 +19,7 @@ export async function top(flags: WatchFlags & { tenant?: string; limit: number }
 export function formatTop({ clients, slow, tenants, silent }: Top): string {
   const tables = [tableOfTenants(tenants), tableOfClients('BUSY CLIENT', clients), tableOfClients('SLOW CLIENT', slow)]
   const shown = tables.filter(Boolean)
-  return `${shown.length === 0 ? 'Nobody is busy.\n' : shown.join('\n')}${formatSilent(silent)}`
+  return `${shown.length === 0 ? 'No active clients.\n' : shown.join('\n')}${formatSilent(silent)}`
 }
 
 function tableOfTenants(tenants: Top['tenants']): string {
@@ -33,10 +33,10 @@ function tableOfTenants(tenants: Top['tenants']): string {
 
 function tableOfClients(title: string, clients: Top['clients']): string {
   if (clients.length === 0) return ''
-  const figures = ['IN', 'OUT', 'WAITING', 'LOST/S']
+  const numericColumns = ['IN', 'OUT', 'WAITING', 'LOST/S']
   const rate = (bytes: number) => `${formatBytes(Math.round(bytes))}/s`
   const rows = clients.map(({ client, tenant, node, bytesIn, bytesOut, waitingBytes, lost }) => {
     return [client, tenant, node, rate(bytesIn), rate(bytesOut), formatBytes(waitingBytes), String(Math.round(lost))]
   })
-  return formatTable([[title, 'TENANT', 'NODE', ...figures], ...rows], new Set(figures))
+  return formatTable([[title, 'TENANT', 'NODE', ...numericColumns], ...rows], new Set(numericColumns))
 }

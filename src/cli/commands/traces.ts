@@ -7,8 +7,8 @@ import { formatSilent } from '../session-tables.ts'
 import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
 import { type TenantFlags, tenantPath } from '../tenant-option.ts'
 
-/** Between two looks at what a trace has heard. */
-const LOOK_MS = 500
+/** Interval between polls for new trace events. */
+const POLL_MS = 500
 const PAGE = '1000'
 
 interface TraceFlags extends TenantFlags {
@@ -17,21 +17,22 @@ interface TraceFlags extends TenantFlags {
   seconds: number
 }
 
-/** Begins a trace, and prints its events until it is over. */
+/** Starts a trace and prints its events until it finishes. */
 export async function trace(client: string | null, flags: TraceFlags): Promise<number> {
   const { topic, address, seconds } = flags
-  const wish = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
-  if (Object.keys(wish).length === 0) throw new CommandError(EXIT.usage, 'Say whom: CLIENT, --topic or --address')
-  const request = { to: 'begin a trace', path: pathOf(flags), method: 'POST', body: { ...wish, seconds } } as const
+  const selector = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
+  if (Object.keys(selector).length === 0)
+    throw new CommandError(EXIT.usage, 'Nothing to trace: give CLIENT, --topic or --address')
+  const request = { to: 'start a trace', path: pathOf(flags), method: 'POST', body: { ...selector, seconds } } as const
   const { id } = await askNode<TraceInfo>(flags, request)
   await readTrace(id, flags)
   return endTrace(id, flags)
 }
 
 /**
- * Prints what a trace has heard and hears, until it is over, Ctrl-C, or nobody reads what it prints.
+ * Prints the events of a trace until it finishes, the user interrupts it, or standard output is closed.
  *
- * @param ask gives a page
+ * @param request fetches one page of events
  */
 export async function readTrace(id: string, flags: TenantFlags, ask = askNode<TracePage>): Promise<number> {
   let interrupted = false
@@ -39,18 +40,19 @@ export async function readTrace(id: string, flags: TenantFlags, ask = askNode<Tr
     interrupted = true
   }
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, interrupt)
-  // In place of the end of the process: a trace that stays open costs its nodes time.
+  // On a closed pipe, return instead of exiting, so that the caller deletes the trace. An active trace costs CPU on
+  // every node.
   process.stdout.removeAllListeners('error').on('error', interrupt)
   const missing = new Set<string>()
   for (let after: string | null = ''; after !== null && !interrupted; ) {
     const path = `${pathOf(flags)}/${encodeURIComponent(id)}?${new URLSearchParams({ after, limit: PAGE })}`
     const page = await ask(flags, { to: 'read a trace', path })
     for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
-    if (page.lost > 0) process.stderr.write(`${page.lost} events were not kept: there were too many\n`)
+    if (page.lost > 0) process.stderr.write(`${page.lost} events were dropped: the trace buffer was full\n`)
     process.stderr.write(formatSilent(page.silent.filter(({ node }) => !missing.has(node))))
     for (const { node } of page.silent) missing.add(node)
     after = page.next
-    if (page.events.length === 0 && after !== null) await delay(LOOK_MS)
+    if (page.events.length === 0 && after !== null) await delay(POLL_MS)
   }
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.off(signal, interrupt)
   return EXIT.ok
@@ -76,7 +78,7 @@ function pathOf({ tenant }: TenantFlags): string {
 export function formatTraces({ traces, silent }: TraceList, nowMs: number): string {
   const rows = traces.map(({ id, client, topic, address, until }) => {
     const leftMs = Date.parse(until) - nowMs
-    return [id, client ?? '-', topic ?? '-', address ?? '-', leftMs > 0 ? `in ${formatAge(leftMs)}` : 'is over']
+    return [id, client ?? '-', topic ?? '-', address ?? '-', leftMs > 0 ? `in ${formatAge(leftMs)}` : 'finished']
   })
   const table = formatTable([['TRACE', 'CLIENT', 'TOPIC', 'ADDRESS', 'ENDS'], ...rows])
   return `${rows.length === 0 ? 'There are no traces.\n' : table}${formatSilent(silent)}`

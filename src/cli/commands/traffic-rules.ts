@@ -6,10 +6,10 @@ import { EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
 
-/** The commands about which nodes serve which tenants. */
+/** Adds the commands for traffic rules, which assign tenants to nodes. */
 export function addTraffic(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('traffic'))
-    .description('List which tenants are served by which nodes; change that.')
+    .description('List or change the rules that assign tenants to nodes.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(
@@ -23,13 +23,13 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
     )
     .action(async (flags) => finish(await traffic(flags)))
   withNode(command.command('set'))
-    .description('Have tenants served by nodes with a tag. MQTT 5 clients that come elsewhere are told where to go.')
-    .argument('<prefix>', "how the tenants' names begin; '*': all that no other rule fits")
-    .requiredOption('--tag <tag>', 'one of node.tags, or zone=ZONE')
+    .description('Assign tenants to the nodes with a tag. Other nodes redirect their MQTT 5 clients.')
+    .argument('<prefix>', "tenant name prefix, or '*' for tenants that match no other rule")
+    .requiredOption('--tag <tag>', 'node tag: one of node.tags, or zone=ZONE')
     .addOption(
       new Option(
-        '--otherwise <who>',
-        'who serves clients that cannot be sent there, as all of MQTT 3.x: any node, or none',
+        '--otherwise <policy>',
+        'which other nodes accept clients that cannot be redirected, such as MQTT 3.x clients',
       )
         .choices(['any', 'none'])
         .default('any'),
@@ -37,8 +37,8 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
     .addHelpText('after', examples('flockmq traffic set acme --tag gold --otherwise none'))
     .action(async (prefix, _flags, own: Command) => finish(await setTraffic(prefix, own.optsWithGlobals())))
   withNode(command.command('remove'))
-    .description('Remove a rule: its tenants are served as if it had never been.')
-    .argument('<prefix>', 'as `flockmq traffic` shows it')
+    .description('Remove a traffic rule.')
+    .argument('<prefix>', 'tenant name prefix, as listed by `flockmq traffic`')
     .addHelpText('after', examples('flockmq traffic remove acme'))
     .action(async (prefix, _flags, own: Command) => finish(await removeTraffic(prefix, own.optsWithGlobals())))
 }
@@ -71,7 +71,7 @@ export function formatTraffic({ rules }: TrafficList): string {
   if (rules.length === 0) return 'There are no rules: any node serves any tenant.\n'
   const rows = rules.map(({ prefix, tag, otherwise, nodes }) => {
     const named = nodes.map(({ node, reference }) => `${node} (${reference ?? 'without mqtt.rebalance.reference'})`)
-    return [prefix, tag, otherwise, named.join(', ') || 'none takes clients']
+    return [prefix, tag, otherwise, named.join(', ') || 'no node accepts clients']
   })
   return formatTable([['TENANTS', 'TAG', 'OTHERWISE', 'NODES'], ...rows])
 }
