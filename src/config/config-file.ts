@@ -30,7 +30,7 @@ export function readConfigFile(file: string): ConfigFile | string[] {
   if (MOSQUITTO_LINE.test(text)) {
     return [
       `${file}: this looks like a mosquitto configuration, and FlockMQ reads YAML; ` +
-        'conf/README.md lists the matching keys, and `flockmq config example` prints a template',
+        'docs/configuration.md lists the matching keys, and `flockmq config example` prints a template',
     ]
   }
   const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })

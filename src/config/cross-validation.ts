@@ -13,7 +13,10 @@ import { maskUrl } from './secrets.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
 
-/** What one option cannot say of itself: options that need or exclude each other. One line for each mistake. */
+/**
+ * Checks the rules that span several options, such as options that require or exclude each other. Returns one line per
+ * problem.
+ */
 export function checkRules(config: Config): string[] {
   const problems: string[] = []
   const listeners = Object.entries(config.mqtt.listeners).filter(([, listener]) => {
@@ -24,10 +27,10 @@ export function checkRules(config: Config): string[] {
   problems.push(...checkAddresses(config, listeners), ...checkExposure(config, listeners))
   problems.push(...checkApi(config), ...checkCluster(config), ...checkRoles(config), ...checkTags(config))
   if (config.plugins.auth === 'file' && config.plugins.authFile.path === null) {
-    problems.push("plugins.authFile.path: is needed with plugins.auth: 'file'; write the file with `flockmq passwd`")
+    problems.push("plugins.authFile.path: is required with plugins.auth: 'file'; create the file with `flockmq passwd`")
   }
   if (config.plugins.auth === 'http' && config.plugins.authHttp.url === null) {
-    problems.push("plugins.authHttp.url: is needed with plugins.auth: 'http': whom to ask")
+    problems.push("plugins.authHttp.url: is required with plugins.auth: 'http'")
   }
   if (config.plugins.auth === 'jwt') problems.push(...checkJwtOptions(config.plugins.authJwt))
   for (const [name, sink] of Object.entries(config.plugins.sinks)) {
@@ -55,24 +58,27 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
     problems.push(`${key}.tls: a ${type} listener needs tls.cert and tls.key, two PEM files`)
   }
   if (!secure && (tls.cert !== null || tls.key !== null || tls.ca !== null)) {
-    problems.push(`${key}.type: "${type}" takes no certificates; must be tls or wss, or leave out the tls options`)
+    problems.push(`${key}.type: "${type}" does not use certificates; set it to tls or wss, or remove the tls options`)
   }
   if (tls.requireClientCert && tls.ca === null) {
-    problems.push(`${key}.tls.ca: is needed with tls.requireClientCert: the authorities that sign clients`)
+    problems.push(`${key}.tls.ca: is required with tls.requireClientCert, to verify client certificates`)
   }
   if (tls.userFromCert !== 'none' && tls.ca === null) {
-    problems.push(`${key}.tls.ca: is needed with tls.userFromCert: the authorities that sign clients`)
+    problems.push(`${key}.tls.ca: is required with tls.userFromCert, to verify client certificates`)
   }
   if (tls.tenantFromCert !== 'none' && !tls.requireClientCert) {
-    problems.push(`${key}.tls.tenantFromCert: needs tls.requireClientCert: true, or a client could leave it out`)
+    problems.push(
+      `${key}.tls.tenantFromCert: needs tls.requireClientCert: true, or a client could omit its certificate`,
+    )
   }
   problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
-  if (type === 'unix' && path === null) problems.push(`${key}.path: is needed with type unix: the file of the socket`)
+  if (type === 'unix' && path === null)
+    problems.push(`${key}.path: is required with type unix: the path of the socket file`)
   if ((type === 'ws' || type === 'wss') && path !== null && !path.startsWith('/')) {
     problems.push(`${key}.path: "${path}" is not allowed; the path of a ${type} listener must begin with /`)
   }
   if ((type === 'tcp' || type === 'tls') && path !== null) {
-    problems.push(`${key}.path: a ${type} listener has no path; leave it out, or use ws, wss or unix`)
+    problems.push(`${key}.path: a ${type} listener has no path; remove it, or use ws, wss or unix`)
   }
   return problems
 }
@@ -83,27 +89,27 @@ function checkApi({ api }: Config): string[] {
   for (const [name, { token, tenant }] of Object.entries(api.tokens)) {
     const key = `api.tokens.${name}`
     if (token === null) {
-      problems.push(`${key}.token: is needed: a long random text, such as \`openssl rand -hex 24\` gives`)
+      problems.push(`${key}.token: is required; generate one with \`openssl rand -hex 24\``)
       continue
     }
     const other = names.get(token)
-    if (other !== undefined) problems.push(`${key}.token: is that of ${other} too; each needs its own`)
+    if (other !== undefined) problems.push(`${key}.token: is the same as ${other}; tokens must be unique`)
     names.set(token, key)
     if (tenant === null || isTenantName(tenant)) continue
     problems.push(`${key}.tenant: "${tenant}" is not allowed; must be ${TENANT_NAME}`)
   }
   if ((api.tls.cert === null) !== (api.tls.key === null)) {
-    problems.push('api.tls: needs cert and key, two PEM files, or none of them')
+    problems.push('api.tls: set both cert and key (PEM files), or neither')
   }
   return problems
 }
 
 function checkRoles({ node, cluster }: Config): string[] {
-  if (node.roles.length === 0) return ['node.roles: is empty; leave it out, and the node does everything']
+  if (node.roles.length === 0) return ['node.roles: is empty; remove the key to enable all roles']
   if (isStateful(node.roles) || cluster.seeds.length > 0) return []
   return [
-    `node.roles: a node without any of ${STATEFUL_ROLES.join(', ')} cannot found a cluster; ` +
-      'set cluster.seeds to nodes that have them',
+    `node.roles: a node without any of ${STATEFUL_ROLES.join(', ')} cannot bootstrap a cluster; ` +
+      'set cluster.seeds to nodes that have these roles',
   ]
 }
 
@@ -111,7 +117,7 @@ function checkTags({ node }: Config): string[] {
   const problems = node.tags
     .filter((tag) => !isTag(tag))
     .map((tag) => `node.tags: "${tag}" is not allowed; must be 1 to 64 letters, digits and _ . : / -`)
-  if (node.tags.length > TAGS_MAX) problems.push(`node.tags: must be at most ${TAGS_MAX}`)
+  if (node.tags.length > TAGS_MAX) problems.push(`node.tags: must have at most ${TAGS_MAX} entries`)
   return problems
 }
 
@@ -119,7 +125,7 @@ function checkCluster({ cluster, rpc }: Config): string[] {
   const problems: string[] = []
   const { cert, key, ca } = rpc.tls
   const parts = [cert, key, ca].filter((file) => file !== null).length
-  if (parts !== 0 && parts !== 3) problems.push('rpc.tls: needs cert, key and ca, three PEM files, or none of them')
+  if (parts !== 0 && parts !== 3) problems.push('rpc.tls: set all of cert, key and ca (PEM files), or none of them')
   for (const seed of cluster.seeds) {
     if (parseEndpoint(seed, 1) !== null) continue
     problems.push(`cluster.seeds: "${seed}" is not allowed; must be host:port or [ip6]:port`)
@@ -127,14 +133,14 @@ function checkCluster({ cluster, rpc }: Config): string[] {
   if (cluster.advertise !== null && parseEndpoint(cluster.advertise, 1) === null) {
     problems.push(`cluster.advertise: "${cluster.advertise}" is not allowed; must be host, host:port or [ip6]:port`)
   }
-  if (cluster.secret.length > SECRETS_MAX) problems.push(`cluster.secret: must be at most ${SECRETS_MAX} texts`)
+  if (cluster.secret.length > SECRETS_MAX) problems.push(`cluster.secret: must have at most ${SECRETS_MAX} entries`)
   if (cluster.secret.length > 0 || parts === 3 || cluster.insecure) return problems
   for (const name of ['cluster', 'rpc'] as const) {
     const { host } = name === 'cluster' ? cluster : rpc
     if (!isExposed(host) || (name === 'rpc' && host === cluster.host)) continue
     problems.push(
-      `${name}.host: "${host}" is beyond loopback: set cluster.secret or rpc.tls, ` +
-        'or cluster.insecure: true to let anybody join who reaches it',
+      `${name}.host: "${host}" is not a loopback address: set cluster.secret or rpc.tls, ` +
+        'or cluster.insecure: true to let nodes join without authentication',
     )
   }
   return problems
@@ -190,7 +196,7 @@ function checkAddresses(config: Config, listeners: [string, ListenerConfig][]): 
     if (port === 0) continue
     const address = `${host}:${port}`
     const other = taken.get(address)
-    if (other) problems.push(`${name}.port: ${address} is used by ${other} too; each needs an address of its own`)
+    if (other) problems.push(`${name}.port: ${address} is also used by ${other}; choose another port`)
     else taken.set(address, `${name}.port`)
   }
   for (const [name, listener] of listeners) {
@@ -198,7 +204,7 @@ function checkAddresses(config: Config, listeners: [string, ListenerConfig][]): 
     const address = listener.type === 'unix' ? `unix:${listener.path}` : `${listener.host}:${listener.port}`
     if (listener.type !== 'unix' && listener.port === 0) continue
     const other = taken.get(address)
-    if (other) problems.push(`${key}: ${address} is used by ${other} too; each needs an address of its own`)
+    if (other) problems.push(`${key}: ${address} is also used by ${other}; choose another port`)
     else taken.set(address, key)
   }
   return problems
@@ -208,14 +214,14 @@ function checkExposure(config: Config, listeners: [string, ListenerConfig][]): s
   const problems: string[] = []
   const { host, token, tokens } = config.api
   if (token === null && Object.keys(tokens).length === 0 && isExposed(host)) {
-    problems.push(`api.host: "${host}" is beyond loopback: set api.token, or use 127.0.0.1`)
+    problems.push(`api.host: "${host}" is not a loopback address: set api.token, or use 127.0.0.1`)
   }
   if (config.plugins.auth !== 'none' || config.plugins.authNone.beyondLoopback) return problems
   for (const [name, listener] of listeners) {
     if (listener.type === 'unix' || !isExposed(listener.host)) continue
     problems.push(
-      `mqtt.listeners.${name}.host: "${listener.host}" is beyond loopback and plugins.auth is none: ` +
-        'set plugins.auth, or plugins.authNone.beyondLoopback: true to let anybody in',
+      `mqtt.listeners.${name}.host: "${listener.host}" is not a loopback address and plugins.auth is none: ` +
+        'set plugins.auth, or plugins.authNone.beyondLoopback: true to accept unauthenticated clients',
     )
   }
   return problems

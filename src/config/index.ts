@@ -15,11 +15,11 @@ export { printConfig } from './print.ts'
 export type { Config, ListenerConfig } from './schema.ts'
 export type { Source }
 
-/** What a configuration is made of. */
+/** The inputs from which a configuration is loaded. */
 export interface ConfigRequest {
-  /** Path of a YAML file; null = none. */
+  /** Path of a YAML file, or null for none. */
   file: string | null
-  /** `a.b=c`, later ones win. */
+  /** `--set` arguments such as `a.b=c`. Later ones override earlier ones. */
   settings: readonly string[]
   environment: Environment
   machine: Machine
@@ -30,11 +30,11 @@ export interface ConfigRequest {
   only?: readonly string[] | undefined
 }
 
-/** What defaults depend on. */
+/** Properties of the machine that some defaults depend on. */
 export interface Machine {
   hostName: string
   memoryBytes: number
-  /** That this process may run on. */
+  /** Number of CPU cores available to this process. */
   cores: number
 }
 
@@ -54,17 +54,20 @@ export interface InspectedConfig extends LoadedConfig {
   knowsDataDirectory: boolean
 }
 
-/** One for those who came back after the node's start, one for later storms. */
+/**
+ * Default number of TLS offload processes: one for the reconnects after the node starts, and one for later connection
+ * storms.
+ */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'
-/** The environment's name for `--config`; no key of the configuration. */
+/** The environment variable for `--config`. It is not a configuration key. */
 export const CONFIG_FILE_VARIABLE = 'FLOCKMQ_CONFIG'
-/** The same for `--api`. */
+/** The environment variable for `--api`. It is not a configuration key. */
 export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
 
 /**
- * The configuration from defaults, file, environment and `--set`, in rising precedence.
- * Throws `CONFIG_INVALID` whose message has one line for every mistake.
+ * Loads the configuration from the defaults, the file, the environment and `--set`, in increasing precedence. Throws
+ * `CONFIG_INVALID` with one line per problem.
  */
 export function loadConfig(request: ConfigRequest): LoadedConfig {
   const { problems, config, origins, hidden, warnings } = inspectConfig(request)
@@ -128,8 +131,8 @@ function addEnvironment(layers: Layers, environment: Environment): void {
 }
 
 /**
- * Kubernetes puts a variable for every service of the namespace into each pod: beside a service `flockmq-api` stands
- * `FLOCKMQ_API_PORT=tcp://10.0.0.1:8091`, which is not meant for us.
+ * Recognizes the variables that Kubernetes injects into each pod for every service in the namespace. A service named
+ * `flockmq-api` yields `FLOCKMQ_API_PORT=tcp://10.0.0.1:8091`, which must not be read as configuration.
  */
 function isServiceLink(name: string, text: string): boolean {
   if (/_SERVICE_(HOST|PORT(_\w+)?)$/.test(name)) return true
@@ -139,12 +142,15 @@ function isServiceLink(name: string, text: string): boolean {
   )
 }
 
-/** A container may be smaller than what an empty broker takes: it gets this, and the kernel's verdict. */
+/**
+ * Lower bound of the default `processBytesMax`. In a tiny container, a share of its memory would be less than an idle
+ * broker uses.
+ */
 const PROCESS_BYTES_MIN = 256 * 1024 * 1024
 const HELD_BYTES_MIN = 64 * 1024 * 1024
 const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084, unix: 0 }
 
-/** Fills in what the default of an option depends on. */
+/** Fills in the defaults that depend on the machine or on other options. */
 function complete(config: Config, machine: Machine): Config {
   config.node.name ??= [...machine.hostName].slice(0, 64).join('')
   for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {

@@ -1,7 +1,7 @@
 import type { GroupOption, MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
 import { isSecretFile } from './secrets.ts'
 
-/** Where an option stands, from the root: `['mqtt', 'listeners', 'tcp', 'port']`. */
+/** The path of an option from the root, such as `['mqtt', 'listeners', 'tcp', 'port']`. */
 export type Path = readonly string[]
 
 export interface FoundOption {
@@ -9,7 +9,9 @@ export interface FoundOption {
   spec: ScalarOption
 }
 
-/** How a place writes keys: the environment joins words with `_` and knows no case, `--set` joins them with dots. */
+/**
+ * How a source spells keys: the environment joins words with `_` and ignores case, and `--set` joins them with dots.
+ */
 export interface Naming {
   joiner: string
   normal(name: string): string
@@ -30,8 +32,8 @@ export function isScalar(spec: OptionSpec): spec is ScalarOption {
 }
 
 /**
- * The option that `words` name; null where there is none. Names may hold the joiner themselves, so every way to join
- * leading words is tried. `known` gives the entries that a map already has.
+ * Finds the option that `words` refer to, or returns null. A name may itself contain the separator, so every way of
+ * joining the leading words is tried. `known` returns the existing entries of a map.
  */
 export function findOption(
   table: OptionTable,
@@ -77,7 +79,7 @@ function findInMap(spec: MapOption, words: readonly string[], path: Path, search
   return fresh
 }
 
-/** What to say of a key that does not exist: the nearest one, and what there is at that place. */
+/** Builds the error text for an unknown key: the most similar key, and the valid keys at that level. */
 export function describeUnknown(root: GroupOption, words: readonly string[]): string {
   let table = root.options
   let depth = 0
@@ -85,15 +87,15 @@ export function describeUnknown(root: GroupOption, words: readonly string[]): st
   for (; depth < words.length; depth++) {
     const spec: OptionSpec | undefined = Object.hasOwn(table, words[depth]!) ? table[words[depth]!] : undefined
     if (spec === undefined) break
-    if (isScalar(spec)) return `${join(words.slice(0, depth + 1))} is a single value and holds no keys`
+    if (isScalar(spec)) return `${join(words.slice(0, depth + 1))} is a single value and has no nested keys`
     place.push(words[depth]!)
     if (spec.type === 'map' && depth + 1 < words.length) place.push(words[++depth]!)
     table = spec.type === 'map' ? spec.entries : spec.options
   }
-  if (depth >= words.length) return `holds keys and no value (${join(place)} knows ${keysOf(table)})`
+  if (depth >= words.length) return `is a section, not a value (keys of ${join(place)}: ${keysOf(table)})`
   const nearest = nearestKey(root, table, place, words[depth])
   const hint = syntaxHint(table, words[depth]!) ?? (nearest === null ? '' : `; did you mean ${nearest}?`)
-  return `unknown key${hint} (${place.length === 0 ? 'the top level' : join(place)} knows ${keysOf(table)})`
+  return `unknown key${hint} (keys of ${place.length === 0 ? 'the top level' : join(place)}: ${keysOf(table)})`
 }
 
 /** The keys of a table, for error messages. The `File` variants of secrets are left out. */
@@ -137,7 +139,7 @@ function listKeys(table: OptionTable, path: Path = []): Path[] {
   })
 }
 
-/** The candidate with the fewest differences, if they are few enough for a slip of the finger. */
+/** Returns the candidate with the smallest edit distance, if it is close enough to be a typo. */
 export function nearest(word: string, candidates: readonly string[]): string | null {
   let best: string | null = null
   let bestDistance = Math.max(2, Math.floor(word.length / 3)) + 1

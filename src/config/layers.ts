@@ -8,12 +8,12 @@ import type { Environment } from './references.ts'
 import { isSecret, isSecretFile } from './secrets.ts'
 import { type ReadValue, readSecretValue, readValue } from './values.ts'
 
-/** Where a value came from; the later one of this list wins. */
+/** The source of a value, in increasing precedence. */
 export type Source = 'default' | 'file' | 'env' | '--set'
 
 interface Origin {
   source: Source
-  /** For messages, such as `my.yml:12`. */
+  /** Location for error messages, such as `my.yml:12`. */
   place: string
 }
 
@@ -38,8 +38,8 @@ export interface Built {
 }
 
 /**
- * The values that the user gave, layer over layer. Layers are added in order of precedence; every mistake is kept in
- * {@link problems}, so that the user sees all of them at once.
+ * Merges the configuration sources. Add them in increasing precedence. Errors are collected in {@link problems}, so
+ * that the user sees all of them in one run.
  */
 export class Layers {
   readonly warnings: string[] = []
@@ -75,12 +75,12 @@ export class Layers {
     return this.#given.get(key)?.raw
   }
 
-  /** Adds what a YAML file holds. */
+  /** Adds the values of a YAML file. */
   addFile(file: ConfigFile): void {
     this.#walkGroup(this.#root, file.content, [], file)
   }
 
-  /** Adds `a.b=c`. */
+  /** Adds one `--set` argument, such as `a.b=c`. */
   addSetting(text: string): void {
     const equals = text.indexOf('=')
     if (equals <= 0) {
@@ -97,7 +97,7 @@ export class Layers {
     else this.#assign(found.path, found.spec, text.slice(equals + 1), { source: '--set', place: '--set' })
   }
 
-  /** Adds one variable of the environment, whose name without the prefix is `name`. */
+  /** Adds one environment variable. `name` is its name without the prefix. */
   addVariable(name: string, text: string, prefix: string): void {
     const words = name.split('_')
     const found = findOption(this.#root.options, words, ENVIRONMENT, (path) => this.#names(this.#mapAt(path), path))
@@ -133,7 +133,9 @@ export class Layers {
     if (!isMapping(content)) {
       const name = path.length === 0 ? 'the file' : join(path)
       const format = path.length === 0 || typeof content === 'string' ? ' (in YAML, as "key: value")' : ''
-      this.#problems.push(`${name} (${file.where(path)}): must hold keys: ${keysOf(group.options)}${format}`)
+      this.#problems.push(
+        `${name} (${file.where(path)}): must be a mapping with these keys: ${keysOf(group.options)}${format}`,
+      )
       return
     }
     for (const [name, value] of Object.entries(content)) {
@@ -159,7 +161,9 @@ export class Layers {
       }
       this.#assign(path, spec, value, { source: 'file', place })
     } else if (!isMapping(value)) {
-      this.#problems.push(`${join(path)} (${file.where(path)}): must hold one ${spec.entryName} a key, by its name`)
+      this.#problems.push(
+        `${join(path)} (${file.where(path)}): must be a mapping from ${spec.entryName} names to their options`,
+      )
     } else {
       for (const [name, entry] of Object.entries(value)) {
         const own = [...path, name]
@@ -206,7 +210,10 @@ export class Layers {
     this.#given.set(key, { ...origin, written, raw, read })
   }
 
-  /** `$HOME/data` or `token: $ADMIN_TOKEN`, but not `$SYS` or a password hash. */
+  /**
+   * Detects a variable reference without braces, such as `$HOME/data` or `token: $ADMIN_TOKEN`, but not `$SYS` or a
+   * password hash.
+   */
   #looksLikeVariable(spec: ScalarOption, raw: unknown): boolean {
     return textsOf(raw).some((text) => {
       const name = /^\$([A-Z_][A-Z\d_]*)(?:$|[/:])/.exec(text)?.[1]

@@ -6,7 +6,7 @@ import { join, type Path } from './keys.ts'
 import { SCHEMA } from './schema.ts'
 import { isSecret, maskUrl } from './secrets.ts'
 
-/** The whole configuration for people (YAML, each value with its source) or machines (JSON). Secrets are masked. */
+/** Formats the configuration as YAML or JSON, with the source of each value. Secrets are masked. */
 export function printConfig(loaded: LoadedConfig, format: 'yaml' | 'json'): string {
   const masked = maskTable(SCHEMA, loaded.config as unknown as Record<string, unknown>, [], loaded.hidden)
   if (format === 'json') {
@@ -68,7 +68,7 @@ function indent(path: Path): string {
   return '  '.repeat(path.length)
 }
 
-/** One value as YAML on one line. */
+/** Formats a value as single-line YAML. */
 export function scalar(value: unknown): string {
   return stringify(value, { collectionStyle: 'flow', lineWidth: 0, singleQuote: true }).trimEnd()
 }

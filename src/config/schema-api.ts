@@ -1,41 +1,45 @@
 import { API_ROLES } from '../api/routes.ts'
 import type { OptionTable } from '../base/option.ts'
 
-/** The HTTP side. */
+/** Options of the HTTP API. */
 export const API_OPTIONS = {
-  host: { type: 'string', default: '127.0.0.1', sentence: 'Address to listen on; beyond loopback needs a token.' },
-  port: { type: 'integer', default: 8091, min: 0, max: 65_535, sentence: 'TCP port; 0 takes any free one.' },
+  host: {
+    type: 'string',
+    default: '127.0.0.1',
+    sentence: 'Address to listen on. A non-loopback address requires a token.',
+  },
+  port: { type: 'integer', default: 8091, min: 0, max: 65_535, sentence: 'TCP port; 0 picks a free one.' },
   token: {
     type: 'secret',
     default: null,
-    absent: 'only `tokens` count, and without any no token is asked for',
-    sentence: 'Bearer token that may do everything.',
+    absent: 'only `tokens` apply, and without those the API requires no authentication',
+    sentence: 'Bearer token with the admin role.',
   },
   tokens: {
     type: 'map',
     entryName: 'token',
-    sentence: 'Tokens that may do less, by a name of your choice.',
+    sentence: 'Additional bearer tokens, each with a name of your choice, a role and optionally a tenant.',
     default: {},
     entries: {
-      token: { type: 'secret', default: null, absent: 'refused', sentence: 'The bearer token itself.' },
+      token: { type: 'secret', default: null, sentence: 'The bearer token. Required.' },
       role: {
         type: 'choice',
         default: 'read',
         choices: API_ROLES,
         sentence:
-          'What it may do, each role with all before it: look; publish and read messages; look after clients and nodes; change the cluster, and what tenants may.',
+          'Permissions of the token. Each role includes the previous ones: view state; publish and read messages; manage clients and nodes; change the cluster and tenant settings.',
       },
       tenant: {
         type: 'string',
         default: null,
-        absent: 'all tenants, and the cluster itself',
-        sentence: 'The only tenant that it reaches.',
+        absent: 'all tenants and the cluster-wide routes',
+        sentence: 'Restricts the token to this tenant.',
       },
     },
   },
   tls: {
     type: 'group',
-    sentence: 'HTTPS in place of HTTP; changed files are read again without a restart.',
+    sentence: 'Serves HTTPS instead of HTTP. Changed files are reloaded without a restart.',
     options: {
       cert: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: certificate chain.' },
       key: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: private key.' },

@@ -1,64 +1,71 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** How nodes find each other. */
+/** Options of cluster membership and gossip. */
 export const CLUSTER_OPTIONS = {
   name: {
     type: 'string',
     default: 'flockmq',
     pattern: '^[!-~]{1,64}$',
-    allowed: '1 to 64 letters, digits or signs, without spaces',
-    sentence: 'Clusters of other names are not listened to.',
+    allowed: '1 to 64 printable ASCII characters without spaces',
+    sentence: 'Cluster name. Nodes with a different cluster name are ignored.',
   },
   host: {
     type: 'string',
     default: '127.0.0.1',
     sentence:
-      'Address to listen on for other nodes; 0.0.0.0 or :: for all. Beyond loopback needs cluster.secret or rpc.tls.',
+      'Address to listen on for gossip; 0.0.0.0 or :: for all. A non-loopback address requires cluster.secret or rpc.tls.',
   },
-  port: { type: 'integer', default: 7946, min: 0, max: 65_535, sentence: 'UDP and TCP port; 0 takes any free one.' },
+  port: {
+    type: 'integer',
+    default: 7946,
+    min: 0,
+    max: 65_535,
+    sentence: 'UDP and TCP port for gossip; 0 picks a free one.',
+  },
   advertise: {
     type: 'string',
     default: null,
-    absent: 'cluster.host, or where that is all addresses, the one that leads to the seeds',
-    sentence: 'Where others find this node: host, host:port or [ip6]:port.',
+    absent: 'cluster.host, or if that is a wildcard, the local address that routes to the seeds',
+    sentence: 'Address at which other nodes reach this one: host, host:port or [ip6]:port.',
   },
   seeds: {
     type: 'list',
     default: [],
     sentence:
-      'Nodes to ask at first, host:port each; a name stands for all its addresses. Without any, this node founds a cluster.',
+      'Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node bootstraps a new cluster.',
   },
   expect: {
     type: 'integer',
     default: null,
-    absent: 'a node that has seeds waits for a member among them',
+    absent: 'a node with seeds waits until one of them is in a cluster',
     min: 1,
     max: 256,
     unit: 'count',
-    sentence: 'Nodes that found the cluster together, as soon as they all see each other; the same number on each.',
+    sentence:
+      'Number of nodes that bootstrap a new cluster together, once they all see each other. Set the same value on each.',
   },
   secret: {
     type: 'list',
     default: [],
     secret: true,
     sentence:
-      'Shared by all nodes: encrypts gossip and authenticates links. The first encrypts, all decrypt, so that it can be changed node by node.',
+      'Shared secrets that encrypt gossip and authenticate RPC connections. The first one encrypts and all of them decrypt, so a secret can be rotated node by node.',
   },
   insecure: {
     type: 'boolean',
     default: false,
-    sentence: 'Lets a node listen beyond loopback without a secret: whoever reaches the port may join.',
+    sentence:
+      'Allows a non-loopback address without a secret or TLS. Any host that reaches the port can then join the cluster.',
   },
 } as const satisfies OptionTable
 
-/** The port for work between nodes. */
+/** Options of the RPC port between nodes. */
 export const RPC_OPTIONS = {
-  host: { type: 'string', default: null, absent: 'cluster.host', sentence: 'Address to listen on.' },
-  port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 takes any free one.' },
+  host: { type: 'string', default: null, absent: 'cluster.host', sentence: 'Address to listen on for RPC.' },
+  port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 picks a free one.' },
   tls: {
     type: 'group',
-    sentence:
-      'Certificates by which nodes know each other, on both sides of a link; all three, or none. Changed files are reloaded without a restart.',
+    sentence: 'Mutual TLS between nodes. Set all three files, or none. Changed files are reloaded without a restart.',
     options: {
       cert: {
         type: 'string',
@@ -73,7 +80,7 @@ export const RPC_OPTIONS = {
         path: true,
         default: null,
         absent: 'no TLS',
-        sentence: 'PEM file: authorities that sign nodes.',
+        sentence: 'PEM file: CA certificates that sign node certificates.',
       },
     },
   },

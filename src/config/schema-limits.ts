@@ -3,7 +3,7 @@ import type { OptionTable } from '../base/option.ts'
 const KIB = 1024
 const MIB = 1024 * KIB
 
-/** The bounds of the MQTT front end of one node. */
+/** Per-node limits of the MQTT server. */
 export const LIMIT_OPTIONS = {
   packetBytesMax: {
     type: 'integer',
@@ -11,7 +11,7 @@ export const LIMIT_OPTIONS = {
     min: KIB,
     max: 16 * MIB,
     unit: 'bytes',
-    sentence: 'Largest packet taken from a client; announced to MQTT 5 clients.',
+    sentence: 'Maximum size of a packet from a client. Sent to MQTT 5 clients as Maximum Packet Size.',
   },
   connectTimeoutSeconds: {
     type: 'integer',
@@ -19,7 +19,8 @@ export const LIMIT_OPTIONS = {
     min: 1,
     max: 300,
     unit: 'seconds',
-    sentence: 'Time from the accepted connection to a complete CONNECT, TLS and WebSocket handshake included.',
+    sentence:
+      'Time allowed from accepting a connection to a complete CONNECT, including the TLS and WebSocket handshakes.',
   },
   connectionsMax: {
     type: 'integer',
@@ -27,7 +28,8 @@ export const LIMIT_OPTIONS = {
     min: 1,
     max: 10_000_000,
     unit: 'count',
-    sentence: 'Connections open at a time; the limit of open files, less 500 for the rest, may be lower.',
+    sentence:
+      'Maximum concurrent connections. Also capped by the open file limit, of which 500 are reserved for other uses.',
   },
   connectionRatePerSecond: {
     type: 'integer',
@@ -35,7 +37,8 @@ export const LIMIT_OPTIONS = {
     min: 1,
     max: 1_000_000,
     unit: 'per second',
-    sentence: 'New connections a second on each listener, as many at once after a quiet second; the others are closed.',
+    sentence:
+      'Maximum new connections per second on each listener, with a burst of the same size. Excess connections are closed.',
   },
   handshakesMax: {
     type: 'integer',
@@ -44,17 +47,17 @@ export const LIMIT_OPTIONS = {
     max: 100_000,
     unit: 'count',
     sentence:
-      'TLS handshakes under way at a time on each listener, each counted for a second at most; the others wait, unread.',
+      'Maximum concurrent TLS handshakes on each listener. Further connections wait. A handshake counts for at most one second.',
   },
   tlsProcessesMax: {
     type: 'integer',
     default: null,
-    absent: '2, or 0 where the node has only one core',
+    absent: '2, or 0 on a single core',
     min: 0,
     max: 16,
     unit: 'count',
     sentence:
-      'Processes for TLS clients that come in a rush, so that their handshakes hold up no message; started when needed, 0 = never.',
+      'Maximum helper processes that handle TLS during connection storms, so that handshakes do not delay messages. They start on demand; 0 disables them.',
   },
   passwordHashesMax: {
     type: 'integer',
@@ -63,7 +66,7 @@ export const LIMIT_OPTIONS = {
     max: 64,
     unit: 'count',
     sentence:
-      "Password hashes computed at a time: each takes 32 MiB, 100 ms and one of libuv's threads (4 by default).",
+      'Maximum concurrent password hash computations. Each takes 32 MiB, about 100 ms and one libuv thread (4 by default).',
   },
   outputBytesPerConnectionMax: {
     type: 'integer',
@@ -71,26 +74,28 @@ export const LIMIT_OPTIONS = {
     min: 64 * KIB,
     max: 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Unsent bytes a slow client may leave before QoS 0 is dropped for it and QoS 1 and 2 wait.',
+    sentence:
+      'Maximum unsent bytes per connection. Above it, QoS 0 messages to that client are dropped and QoS 1 and 2 messages wait.',
   },
   processBytesMax: {
     type: 'integer',
     default: null,
-    absent: 'three quarters of the memory that this machine or container has',
+    absent: '75% of the memory of the machine or container',
     min: 64 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Memory of the node and its TLS processes (resident) above which no new connection is taken. Connections are also refused above 75% of the JavaScript heap limit (--max-old-space-size).',
+      'Resident memory of the node and its TLS processes above which new connections are refused. They are also refused above 75% of the JavaScript heap limit (--max-old-space-size).',
   },
   heldBytesMax: {
     type: 'integer',
     default: null,
-    absent: 'a quarter of the memory that this machine or container has',
+    absent: '25% of the memory of the machine or container',
     min: 16 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Bytes held for all clients together (unsent, unread) above which those that hold most are closed.',
+    sentence:
+      'Maximum bytes in the input and output buffers of all connections. Above it, the connections with the largest buffers are closed.',
   },
   inFlight3Max: {
     type: 'integer',
@@ -99,7 +104,7 @@ export const LIMIT_OPTIONS = {
     max: 65_535,
     unit: 'count',
     sentence:
-      'QoS 1 and 2 publishes of a 3.x client that may await an answer; then it is read no further until one leaves.',
+      'Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads pause until one is acknowledged.',
   },
   inFlightBytesMax: {
     type: 'integer',
@@ -108,7 +113,7 @@ export const LIMIT_OPTIONS = {
     max: 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'QoS 1 and 2 payloads of a client that may await an answer; then it is read no further until half are answered.',
+      'Maximum payload bytes of unacknowledged QoS 1 and 2 publishes from a client. At the limit, reads pause until half are acknowledged.',
   },
   turnMsMax: {
     type: 'integer',
@@ -116,6 +121,6 @@ export const LIMIT_OPTIONS = {
     min: 1,
     max: 100,
     unit: 'ms',
-    sentence: 'Parsing of client input in one turn of the event loop, before other work gets its turn.',
+    sentence: 'Maximum time spent parsing client input in one event loop iteration, before yielding to other work.',
   },
 } as const satisfies OptionTable

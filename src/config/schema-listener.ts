@@ -2,12 +2,12 @@ import type { OptionTable } from '../base/option.ts'
 
 /** The options of one listener. */
 export const LISTENER_OPTIONS = {
-  enabled: { type: 'boolean', default: true, sentence: 'Whether it is opened.' },
+  enabled: { type: 'boolean', default: true, sentence: 'Whether the listener is opened.' },
   type: {
     type: 'choice',
     default: 'tcp',
     choices: ['tcp', 'tls', 'ws', 'wss', 'unix'],
-    sentence: 'What is spoken below MQTT.',
+    sentence: 'Transport of the listener.',
   },
   host: { type: 'string', default: '127.0.0.1', sentence: 'Address to listen on; 0.0.0.0 or :: for all.' },
   port: {
@@ -16,14 +16,14 @@ export const LISTENER_OPTIONS = {
     absent: 'tcp 1883, tls 8883, ws 8083, wss 8084',
     min: 0,
     max: 65_535,
-    sentence: 'TCP port; 0 takes any free one.',
+    sentence: 'TCP port; 0 picks a free one.',
   },
   path: {
     type: 'string',
     path: true,
     default: null,
     absent: '/mqtt for ws and wss',
-    sentence: 'URL path of ws and wss; file of a unix socket.',
+    sentence: 'URL path of a ws or wss listener, or socket file of a unix listener.',
   },
   backlog: {
     type: 'integer',
@@ -31,28 +31,29 @@ export const LISTENER_OPTIONS = {
     min: 1,
     max: 65_535,
     unit: 'count',
-    sentence: 'Connections that wait to be accepted; the kernel may allow fewer (net.core.somaxconn).',
+    sentence: 'Length of the accept queue. The kernel may cap it (net.core.somaxconn).',
   },
   proxyProtocol: {
     type: 'choice',
     default: 'off',
     choices: ['off', 'required'],
-    sentence: 'Whether every connection begins with a PROXY protocol header, version 1 or 2; never guessed.',
+    sentence:
+      'Whether every connection must start with a PROXY protocol header (version 1 or 2). It is never auto-detected.',
   },
   connectionsMax: {
     type: 'integer',
     default: null,
-    absent: 'only mqtt.limits.connectionsMax counts',
+    absent: 'only mqtt.limits.connectionsMax applies',
     min: 1,
     max: 10_000_000,
     unit: 'count',
-    sentence: 'Connections open at a time on this listener.',
+    sentence: 'Maximum concurrent connections on this listener.',
   },
   origins: {
     type: 'list',
     default: [],
     sentence:
-      'Origins from which web pages may open ws and wss, such as https://example.org; an empty list allows all.',
+      'Browser origins allowed to connect over ws and wss, such as https://example.org. An empty list allows all.',
   },
   trustedProxies: {
     type: 'list',
@@ -61,33 +62,33 @@ export const LISTENER_OPTIONS = {
   },
   tls: {
     type: 'group',
-    sentence: 'Certificates of tls and wss; changed files are read again without a restart.',
+    sentence: 'Certificates of a tls or wss listener. Changed files are reloaded without a restart.',
     options: {
       cert: {
         type: 'string',
         path: true,
         default: null,
-        absent: 'needed for tls and wss',
+        absent: 'an error for tls and wss',
         sentence: 'PEM file: certificate chain.',
       },
       key: {
         type: 'string',
         path: true,
         default: null,
-        absent: 'needed for tls and wss',
+        absent: 'an error for tls and wss',
         sentence: 'PEM file: private key.',
       },
       ca: {
         type: 'string',
         path: true,
         default: null,
-        absent: "the system's authorities",
-        sentence: 'PEM file: authorities that sign client certificates.',
+        absent: "the system's CA certificates",
+        sentence: 'PEM file: CA certificates that sign client certificates.',
       },
       requireClientCert: {
         type: 'boolean',
         default: false,
-        sentence: 'Refuses clients without a certificate that `ca` signed.',
+        sentence: 'Rejects clients without a certificate signed by `ca`.',
       },
       tenantFromCert: {
         type: 'choice',
@@ -99,7 +100,8 @@ export const LISTENER_OPTIONS = {
         type: 'choice',
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
-        sentence: 'Field that names the user: the certificate alone says who it is, and no password is looked at.',
+        sentence:
+          "Field of the client certificate's subject that names the user. The certificate then authenticates the client, and no password is checked.",
       },
     },
   },

@@ -1,10 +1,10 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** Whom a node tells its figures, beside those who read /metrics. */
+/** Options for pushing metrics. `/metrics` needs no configuration. */
 export const METRICS_OPTIONS = {
   influx: {
     type: 'group',
-    sentence: 'Pushes the figures of /metrics to an InfluxDB, in its line protocol.',
+    sentence: 'Pushes the metrics of /metrics to InfluxDB, in line protocol.',
     options: {
       url: {
         type: 'string',
@@ -12,14 +12,14 @@ export const METRICS_OPTIONS = {
         absent: 'nothing is pushed',
         pattern: '^https?://[!-~]{1,1000}$',
         allowed:
-          'the address of its write request, such as http://influx:8086/write?db=flockmq, or for version 2 http://influx:8086/api/v2/write?org=me&bucket=flockmq',
-        sentence: 'Where to.',
+          'the URL of the write endpoint, such as http://influx:8086/write?db=flockmq, or for version 2 http://influx:8086/api/v2/write?org=me&bucket=flockmq',
+        sentence: 'URL of the InfluxDB write endpoint.',
       },
       token: {
         type: 'secret',
         default: null,
-        absent: 'none is sent',
-        sentence: 'Its token; for version 1 `user:password`.',
+        absent: 'no credentials are sent',
+        sentence: 'InfluxDB API token, or `user:password` for version 1.',
       },
       periodSeconds: {
         type: 'integer',
@@ -27,18 +27,18 @@ export const METRICS_OPTIONS = {
         min: 1,
         max: 3_600,
         unit: 'seconds',
-        sentence: 'Time from one push to the next.',
+        sentence: 'Interval between pushes.',
       },
     },
   },
 } as const satisfies OptionTable
 
-/** `$SYS` topics. */
+/** Options of the `$SYS` topics. */
 export const SYS_OPTIONS = {
   enabled: {
     type: 'boolean',
     default: false,
-    sentence: 'Publishes figures of the cluster and of its nodes under $SYS/broker/, by the names that mosquitto uses.',
+    sentence: "Publishes cluster and node statistics under $SYS/broker/, with mosquitto's topic names.",
   },
   periodSeconds: {
     type: 'integer',
@@ -46,13 +46,13 @@ export const SYS_OPTIONS = {
     min: 1,
     max: 3_600,
     unit: 'seconds',
-    sentence: 'Time from one value to the next.',
+    sentence: 'Interval between updates of the $SYS topics.',
   },
   tenant: {
     type: 'string',
     default: 'default',
     pattern: '^[\\w.:@-]{1,64}$',
     allowed: '1 to 64 letters, digits and _ . : @ -',
-    sentence: 'The tenant whose clients may read them; no other sees them.',
+    sentence: 'The only tenant whose clients can read the $SYS topics.',
   },
 } as const satisfies OptionTable

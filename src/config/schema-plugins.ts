@@ -12,7 +12,8 @@ export const PLUGIN_OPTIONS = {
     path: true,
     default: 'none',
     keywords: ['none', 'file', 'jwt', 'http'],
-    sentence: "Who may connect and do what: 'none' (anybody, everything), 'file', 'jwt', 'http', or a module.",
+    sentence:
+      "Authentication and authorization provider: 'none' (allows everything), 'file', 'jwt', 'http', or a module.",
   },
   authNone: {
     type: 'group',
@@ -21,7 +22,8 @@ export const PLUGIN_OPTIONS = {
       beyondLoopback: {
         type: 'boolean',
         default: false,
-        sentence: 'Lets a broker without authentication listen beyond loopback: anybody who reaches it may do all.',
+        sentence:
+          'Allows listeners on non-loopback addresses without authentication. Any client that reaches them has full access.',
       },
     },
   },
@@ -33,50 +35,59 @@ export const PLUGIN_OPTIONS = {
         type: 'string',
         path: true,
         default: null,
-        absent: 'nobody can log in',
-        sentence: 'File of user names and password hashes, written by `flockmq passwd`.',
+        absent: "an error with `auth: 'file'`",
+        sentence: 'File of user names and password hashes, maintained with `flockmq passwd`.',
       },
       acl: {
         type: 'string',
         path: true,
         default: null,
-        absent: 'who is logged in may do everything in the own tenant',
-        sentence: 'File of permissions by topic pattern.',
+        absent: 'the ACL in the users file applies; without one, users have full access within their tenant',
+        sentence: 'ACL file with publish and subscribe permissions by topic filter.',
       },
     },
   },
   authJwt: {
     type: 'group',
-    sentence: "Options of `auth: 'jwt'`: clients show tokens that somebody else signed.",
+    sentence: "Options of `auth: 'jwt'`: clients authenticate with JSON Web Tokens.",
     options: JWT_OPTIONS,
   },
   authHttp: {
     type: 'group',
-    sentence: "Options of `auth: 'http'`: a service of yours is asked.",
+    sentence: "Options of `auth: 'http'`: an external HTTP service authenticates and authorizes clients.",
     options: AUTH_HTTP_OPTIONS,
   },
   events: {
     type: 'list',
     path: true,
     default: [],
-    sentence: 'Modules that are told of events: connects, drops, refusals.',
+    sentence: 'Event plugin modules, which receive events such as connects, dropped messages and denials.',
   },
   sinks: {
     type: 'map',
     entryName: 'sink',
-    sentence: 'Where events go, each place with a name of your choice.',
+    sentence: 'Event sinks, each with a name of your choice.',
     default: {},
     entries: SINK_OPTIONS,
   },
-  settings: module('settings of tenants come from the configuration', 'Module that gives settings of tenants.'),
-  throttle: module('only the quotas in the settings count', 'Module that says whether a tenant may use more.'),
-  balancer: module('every client stays here', 'Module that sends clients to other servers (MQTT 5 0x9C, 0x9D).'),
-  userProperties: module('they go on as they came', 'Module that changes user properties of published messages.'),
+  settings: module('tenant settings come from the configuration and the API', 'Module that provides tenant settings.'),
+  throttle: module(
+    'only the quotas in the tenant settings apply',
+    'Module that decides whether a tenant may use more of a resource.',
+  ),
+  balancer: module(
+    'only traffic rules redirect clients',
+    'Module that redirects clients to other servers (MQTT 5 0x9C, 0x9D).',
+  ),
+  userProperties: module(
+    'user properties are forwarded unchanged',
+    'Module that changes user properties of published messages.',
+  ),
   subBrokers: {
     type: 'list',
     path: true,
     default: [],
-    sentence: 'Modules that take messages for receivers that are no MQTT clients.',
+    sentence: 'Sub-broker modules, which deliver messages to receivers other than MQTT clients.',
   },
   deadlineMs: {
     type: 'integer',
@@ -84,6 +95,7 @@ export const PLUGIN_OPTIONS = {
     min: 10,
     max: 60_000,
     unit: 'ms',
-    sentence: 'How long a module may take for an answer; then the broker answers without it, and refuses in doubt.',
+    sentence:
+      'Timeout of a plugin call. After it, the broker uses a safe default; authentication and authorization are denied.',
   },
 } as const satisfies OptionTable

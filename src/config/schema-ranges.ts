@@ -1,6 +1,6 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** How what a service stores is replicated. */
+/** Replication options of a stateful service. */
 export const RANGE_OPTIONS = {
   replicas: {
     type: 'integer',
@@ -8,6 +8,6 @@ export const RANGE_OPTIONS = {
     min: 1,
     max: 9,
     unit: 'count',
-    sentence: 'Nodes with a copy of each range that decide by majority: 1, 3, 5, 7 or 9; never more than there are.',
+    sentence: 'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes.',
   },
 } as const satisfies OptionTable

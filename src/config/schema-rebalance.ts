@@ -1,12 +1,12 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** How connections are evened out between nodes. */
+/** Options for evening out connections across nodes. */
 export const REBALANCE_OPTIONS = {
   automatic: {
     type: 'boolean',
     default: false,
     sentence:
-      'Does it without being asked. For clients that find another node by themselves: through a balancer, or with several addresses.',
+      'Rebalances connections automatically. Use it only if clients can reconnect to another node, through a load balancer or an address list.',
   },
   spreadPercent: {
     type: 'integer',
@@ -14,7 +14,7 @@ export const REBALANCE_OPTIONS = {
     min: 0,
     max: 10_000,
     unit: 'percent',
-    sentence: 'How far above the mean of all nodes a node must be to give connections away.',
+    sentence: 'A node moves connections away when it has this much more than the mean of all nodes.',
   },
   perSecond: {
     type: 'integer',
@@ -22,14 +22,15 @@ export const REBALANCE_OPTIONS = {
     min: 1,
     max: 100_000,
     unit: 'per second',
-    sentence: 'Connections that a node with too many ends at most, by default.',
+    sentence: 'Default maximum rate at which a node disconnects clients to rebalance or drain.',
   },
   reference: {
     type: 'string',
     default: null,
-    absent: 'they are told to go, not where to',
+    absent: 'redirected clients are not given this node as a Server Reference',
     pattern: '^[!-~]{1,256}$',
     allowed: '1 to 256 characters without spaces, such as mqtt-2.example.net:1883',
-    sentence: 'Where MQTT 5 clients find this node, for those that others send here (Server Reference).',
+    sentence:
+      'Client-facing address of this node. Other nodes send it as the Server Reference when they redirect MQTT 5 clients here.',
   },
 } as const satisfies OptionTable

@@ -2,14 +2,14 @@ import type { OptionTable } from '../base/option.ts'
 
 const MIB = 1024 * 1024
 
-/** What the node keeps its state in. */
+/** Options of the storage engine. */
 export const STORE_OPTIONS = {
   engine: {
     type: 'choice',
     default: 'auto',
     choices: ['auto', 'rocksdb', 'lmdb', 'memory'],
     sentence:
-      "'auto' takes RocksDB, and LMDB where that has no binary; a folder stays with its engine. 'memory' forgets at the end.",
+      "Storage engine. 'auto' uses RocksDB, or LMDB on platforms without a RocksDB binary. An existing data directory keeps its engine. 'memory' loses all state on exit.",
   },
   cacheBytes: {
     type: 'integer',
@@ -17,7 +17,7 @@ export const STORE_OPTIONS = {
     min: 4 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Memory for blocks that were read from disk (RocksDB only).',
+    sentence: 'Size of the block cache (RocksDB only).',
   },
   memtableBytes: {
     type: 'integer',
@@ -26,7 +26,7 @@ export const STORE_OPTIONS = {
     max: 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Memory for what was written last (RocksDB only); the write-ahead log grows to four times of it. With gigabytes of queues, 256MiB spare the disk half of its work.',
+      'Memory for memtables (RocksDB only). The write-ahead log grows to four times this size. With gigabytes of queued messages, 256MiB halves disk I/O.',
   },
   hangMs: {
     type: 'integer',
@@ -34,11 +34,13 @@ export const STORE_OPTIONS = {
     min: 100,
     max: 600_000,
     unit: 'ms',
-    sentence: 'A write that waits longer for the disk makes the node not ready, and it refuses what needs space.',
+    sentence:
+      'Disk stall threshold. While a write takes longer, the node reports not ready and rejects writes that need space.',
   },
   acceptLoss: {
     type: 'boolean',
     default: false,
-    sentence: 'Starts although the disk lost acknowledged writes; set it for one start, when you know what is gone.',
+    sentence:
+      'Starts the node even though its disk has lost acknowledged writes. Set it for one start only, once you know what was lost.',
   },
 } as const satisfies OptionTable

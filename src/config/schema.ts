@@ -14,13 +14,13 @@ import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 
 /**
- * Every key of the configuration, once. The type {@link Config}, the validation, the JSON Schema, `conf/standalone.yml`
- * and `config print` come from this table.
+ * The single definition of every configuration key. The type {@link Config}, validation, the JSON Schema, `conf/*.yml`,
+ * the configuration reference and `config print` are derived from it.
  */
 export const SCHEMA = {
   node: {
     type: 'group',
-    sentence: 'This process.',
+    sentence: 'Identity, roles and data directory of this node.',
     options: {
       name: {
         type: 'string',
@@ -28,121 +28,132 @@ export const SCHEMA = {
         absent: "the machine's host name",
         pattern: '^\\P{Cc}{1,64}$',
         allowed: '1 to 64 characters on one line',
-        sentence: 'Name shown to operators.',
+        sentence: 'Node name, shown in logs and commands.',
       },
       zone: {
         type: 'string',
         default: null,
-        absent: 'all nodes are in one place',
+        absent: 'all nodes count as one zone',
         pattern: '^[\\w.:/-]{1,64}$',
         allowed: '1 to 64 letters, digits and _ . : / -',
-        sentence: 'What fails together, such as a rack or an availability zone; told to the other nodes.',
+        sentence:
+          'Failure domain of this node, such as a rack or an availability zone. Replicas are spread across zones.',
       },
       tags: {
         type: 'list',
         default: [],
         sentence:
-          'Short words by which `flockmq traffic` chooses the nodes that serve a tenant; the zone is one too, as zone=ZONE.',
+          'Tags by which traffic rules (`flockmq traffic`) assign tenants to nodes. The zone is also a tag, as zone=ZONE.',
       },
       roles: {
         type: 'list',
         default: ROLES,
         choices: ROLES,
         sentence:
-          'What the node does: clients (mqtt), ranges of subscriptions, sessions and retained messages (dist, inbox, retain), /api/v1 (api).',
+          'Roles of this node: mqtt accepts clients; dist, inbox and retain store subscriptions, sessions and retained messages; api serves /api/v1.',
       },
-      data: { type: 'string', path: true, default: './data', sentence: 'Folder for everything that the node keeps.' },
+      data: { type: 'string', path: true, default: './data', sentence: 'Data directory of this node.' },
       stopSecondsMax: {
         type: 'integer',
         default: 10,
         min: 1,
         max: 600,
         unit: 'seconds',
-        sentence: 'How long a graceful stop may take before the process ends anyway.',
+        sentence: 'Timeout of a graceful shutdown, after which the process exits anyway.',
       },
     },
   },
-  store: { type: 'group', sentence: 'Where state is kept, below the folder `node.data`.', options: STORE_OPTIONS },
-  cluster: { type: 'group', sentence: 'How nodes find and watch each other.', options: CLUSTER_OPTIONS },
-  rpc: { type: 'group', sentence: 'How nodes work together.', options: RPC_OPTIONS },
+  store: { type: 'group', sentence: 'The storage engine. Its files are in `node.data`.', options: STORE_OPTIONS },
+  cluster: {
+    type: 'group',
+    sentence: 'Cluster membership: discovery, gossip and failure detection.',
+    options: CLUSTER_OPTIONS,
+  },
+  rpc: {
+    type: 'group',
+    sentence: 'RPC between nodes, which carries replication and forwarded messages.',
+    options: RPC_OPTIONS,
+  },
   mqtt: {
     type: 'group',
-    sentence: 'The MQTT front end.',
+    sentence: 'The MQTT server.',
     options: {
       listeners: {
         type: 'map',
         entryName: 'listener',
-        sentence: 'Where clients connect, by a name of your choice; `enabled: false` turns a default one off.',
+        sentence: 'Client listeners, each with a name of your choice. `enabled: false` disables a default listener.',
         default: { tcp: { type: 'tcp', port: 1883 }, ws: { type: 'ws', port: 8083 } },
         entries: LISTENER_OPTIONS,
       },
       limits: {
         type: 'group',
-        sentence: 'Bounds of this node; what a tenant may use is set under `tenants`.',
+        sentence: 'Limits of this node. Per-tenant limits are under `tenants`.',
         options: LIMIT_OPTIONS,
       },
       flapping: {
         type: 'group',
-        sentence: 'Clients that connect and break off again and again.',
+        sentence: 'Detection of clients that reconnect too often.',
         options: FLAPPING_OPTIONS,
       },
       rebalance: {
         type: 'group',
-        sentence: 'Sends clients of a node that has too many to the others; `flockmq rebalance` asks for it.',
+        sentence: 'Moves connections from overloaded nodes to others. `flockmq rebalance` starts it manually.',
         options: REBALANCE_OPTIONS,
       },
-      sys: { type: 'group', sentence: 'Figures of the broker as topics.', options: SYS_OPTIONS },
+      sys: { type: 'group', sentence: 'Broker statistics on $SYS topics.', options: SYS_OPTIONS },
     },
   },
   api: {
     type: 'group',
-    sentence: 'The HTTP side: /healthz, /readyz, /metrics, /api/v1.',
+    sentence: 'The HTTP server: /healthz, /readyz, /metrics and /api/v1.',
     options: API_OPTIONS,
   },
-  metrics: { type: 'group', sentence: 'Figures for others than those who read /metrics.', options: METRICS_OPTIONS },
+  metrics: { type: 'group', sentence: 'Pushing metrics to external systems.', options: METRICS_OPTIONS },
   plugins: {
     type: 'group',
-    sentence: 'What decides for the broker. A module is a package name, or a path (./my.js) from the working folder.',
+    sentence:
+      'Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to the working directory.',
     options: PLUGIN_OPTIONS,
   },
-  dist: { type: 'group', sentence: 'Subscriptions.', options: RANGE_OPTIONS },
-  inbox: { type: 'group', sentence: 'Persistent sessions and their queues.', options: RANGE_OPTIONS },
-  retain: { type: 'group', sentence: 'Retained messages.', options: RANGE_OPTIONS },
+  dist: { type: 'group', sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
+  inbox: { type: 'group', sentence: 'Replication of persistent sessions and their queues.', options: RANGE_OPTIONS },
+  retain: { type: 'group', sentence: 'Replication of retained messages.', options: RANGE_OPTIONS },
   tenants: {
     type: 'map',
     entryName: 'tenant',
     sparse: true,
-    sentence: 'Settings by tenant. Those under `default` are of all tenants; one of its own comes before.',
+    sentence:
+      "Settings by tenant name. Those under `default` apply to all tenants, and a tenant's own entry overrides them.",
     default: {},
     entries: SETTINGS,
   },
   log: {
     type: 'group',
-    sentence: 'What the process tells, on standard output.',
+    sentence: 'Logging, to standard output.',
     options: {
       level: {
         type: 'choice',
         default: 'info',
         choices: LOG_LEVELS,
-        sentence: 'The least important lines that are still written.',
+        sentence: 'Minimum level of log lines.',
       },
       format: {
         type: 'choice',
         default: 'pretty',
         choices: ['pretty', 'json'],
-        sentence: 'Lines for people or for machines.',
+        sentence: 'Log format: human-readable text, or one JSON object per line.',
       },
     },
   },
 } as const satisfies OptionTable
 
-/** The schema as one group, for code that walks it. */
+/** The schema as a single group option, for code that traverses it. */
 export const ROOT: GroupOption = { type: 'group', sentence: 'FlockMQ.', options: SCHEMA }
 
 type Raw = OptionValues<typeof SCHEMA>
 type RawListener = Raw['mqtt']['listeners'][string]
 
-/** A listener with its port filled in by type; a unix one has 0. */
+/** A listener whose port is filled in with the default of its type. A unix listener has port 0. */
 export type ListenerConfig = Omit<RawListener, 'port'> & { port: number }
 
 /** The configuration of one node: complete, validated, with every default filled in. */

@@ -1,7 +1,7 @@
 import type { OptionSpec, OptionTable, StringOption } from '../base/option.ts'
 import { MASK, PUBLIC_PARAMETERS } from '../base/redaction.ts'
 
-/** Whether its values are never printed. */
+/** Whether the option is a secret, whose value is never printed. */
 export function isSecret(spec: OptionSpec): boolean {
   return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
 }

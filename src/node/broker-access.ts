@@ -3,7 +3,7 @@ import { NO_BYTES, NO_EXPIRY } from '../base/message.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { BrokerAccess } from '../plugin/index.ts'
 
-/** What plugins may do with the running broker. */
+/** Creates the interface through which plugins publish messages and change routes. */
 export function brokerAccess(services: Pick<MqttParts, 'router' | 'dist' | 'hlc'>, clock: Clock): BrokerAccess {
   const { router, dist, hlc } = services
   const timestamp = () => hlc.next(clock.now())

@@ -21,7 +21,7 @@ import { namingLog } from '../telemetry/member-name-logger.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 import { joinPeers, type NodeRpc, openRpc } from './links.ts'
 
-/** For what is under way to other nodes, when this one stops. */
+/** How long a stopping node waits for RPC messages in flight. */
 const DRAIN_MS_MAX = 1_000
 
 export interface ClusterSetup {
@@ -29,15 +29,15 @@ export interface ClusterSetup {
   context: NodeContext
   clock: ClusterClock
   random: Random
-  /** Whether anything of users is on this node. */
+  /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
-  /** Forgets what this node has founded, for an older cluster of its name. */
+  /** Discards the cluster that this node bootstrapped, so that it can join an older cluster with the same name. */
   dissolve: () => Promise<void>
 }
 
 type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
-/** This node among the others: its host in the underlay, its agents in the overlay, what it knows of the others. */
+/** Wires this node's cluster membership: the underlay, the overlay, RPC and the member list. */
 export class ClusterNode {
   readonly roster: Roster
   readonly registry: OverlayRegistry
@@ -47,9 +47,9 @@ export class ClusterNode {
   readonly #rpc: NodeRpc
   readonly #incarnation: number
   readonly #setup: ClusterSetup
-  readonly #endJoining: () => void
+  readonly #stopPeerSync: () => void
   readonly #waiting: () => Waiting | null
-  #leaves = false
+  #isLeaving = false
 
   private constructor(
     parts: { underlay: UnderlayHost; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
@@ -63,13 +63,15 @@ export class ClusterNode {
     this.#rpc = rpc
     this.#setup = setup
     this.control = new Control(rpc.peers)
-    this.#endJoining = joinPeers(underlay, rpc.peers)
+    this.#stopPeerSync = joinPeers(underlay, rpc.peers)
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
     this.roster = new Roster(underlay, clock.system, config.cluster.name)
   }
 
-  /** Listens for other nodes and asks the seeds; whether there is a cluster, {@link health} tells. */
+  /**
+   * Opens the gossip and RPC ports and contacts the seeds. It does not wait for a cluster to form: see {@link health}.
+   */
   static async start(setup: ClusterSetup): Promise<ClusterNode> {
     const { config, context, clock: clusterClock, random, hasUserData } = setup
     const clock = clusterClock.system
@@ -94,7 +96,7 @@ export class ClusterNode {
       statePath: join(context.dataPath, CLUSTER_FILE),
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
-      // What came since the start is looked for only where it matters: when this host meets its name's older cluster.
+      // User data may have arrived since start-up, so check again before joining the older cluster.
       dissolve: async () => {
         if (hasUserData()) return false
         await setup.dissolve()
@@ -109,11 +111,12 @@ export class ClusterNode {
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
-      // Who hears of this node can call it. The incarnation rises with every start of the folder, whatever the clock does.
+      // Open the RPC port before gossip announces this node. The incarnation increases with every start, regardless of
+      // the clock.
       await underlay.start(async (incarnation) => {
         const rpc = await openRpc(config, { node: context.hostId, incarnation, clock, clusterClock, random, log })
         opened = { rpc, incarnation }
-        return metadataOf({ ...identity, rpc: toldAddress(config, rpc.port) })
+        return metadataOf({ ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
       })
       return new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
     } catch (error) {
@@ -123,23 +126,26 @@ export class ClusterNode {
     }
   }
 
-  /** Of gossip, and of rpc, as others are told. */
+  /** The gossip and RPC addresses that this node advertises. */
   get addresses(): { gossip: string; rpc: string } {
     const { self } = this.underlay
     return { gossip: self.address, rpc: rpcAddressOf(self)! }
   }
 
-  /** What traffic rules find this node by. */
+  /** The tags by which traffic rules select this node. */
   get tags(): readonly string[] {
     return tagsOf(this.#setup.config.node)
   }
 
-  /** Of this process: higher than those of its host before it. */
+  /** The incarnation of this process, higher than that of any earlier process of this node. */
   get incarnation(): number {
     return this.#incarnation
   }
 
-  /** Tells the nodes that live and have `role`, this one too where it has it, now and at each change. */
+  /**
+   * Calls `listener` with the live nodes that have `role`, including this one, now and on every change. Returns a
+   * function that unsubscribes.
+   */
   watchAlive(role: string, listener: (nodes: readonly HostId[]) => void): () => void {
     return watchAlive(this.underlay, this.peers.clocks, role, listener)
   }
@@ -148,7 +154,7 @@ export class ClusterNode {
     return this.#rpc.peers
   }
 
-  /** A log in which hosts have the names of their nodes. */
+  /** Wraps a logger so that it prints node names instead of ids. */
   naming(log: Logger): Logger {
     const { underlay } = this
     return namingLog(log, (host) => {
@@ -157,12 +163,12 @@ export class ClusterNode {
     })
   }
 
-  /** Figures. */
+  /** The metric sources of gossip and RPC. */
   get sources(): MetricSource[] {
     return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
-  /** From now on others find the services of this node; a draining one gets no new work. */
+  /** Advertises this node's services in the registry. A draining node receives no new work. */
   announce(draining: boolean): void {
     this.#rpc.setServing(!draining)
     const { config, context } = this.#setup
@@ -176,7 +182,7 @@ export class ClusterNode {
     }
   }
 
-  /** For the status of this node. */
+  /** The cluster section of this node's status. */
   summary(): object {
     const { cluster, members } = this.roster.list()
     const alive = members.filter(({ state }) => state === 'alive').length
@@ -201,19 +207,24 @@ export class ClusterNode {
     return messages.map((message) => ({ part: 'clock', message }))
   }
 
-  /** When it stops, it will not be back: the others forget it, and its data folder cannot start again. */
+  /**
+   * Makes the next {@link stop} a permanent leave: the other nodes forget this one, and its data directory cannot be
+   * used again.
+   */
   leave(): void {
-    this.#leaves = true
+    this.#isLeaving = true
   }
 
-  /** A pause, unless it leaves: the others expect this node back, and get what is under way to them. */
+  /**
+   * Flushes pending RPC messages and stops. Unless {@link leave} was called, the other nodes expect this one to return.
+   */
   async stop(): Promise<void> {
     await this.#rpc.drain(DRAIN_MS_MAX)
-    this.#endJoining()
+    this.#stopPeerSync()
     this.#rpc.close()
     this.registry.stop()
     this.overlay.stop()
-    await this.underlay.stop(this.#leaves ? 'leave' : 'pause')
+    await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
   }
 
   #whyWaiting(): string {
@@ -221,31 +232,37 @@ export class ClusterNode {
     const waiting = this.#waiting()
     switch (waiting?.reason) {
       case 'listening':
-        return `Listens for others before it founds cluster "${name}"`
+        return `Listening for an existing cluster before bootstrapping cluster "${name}"`
       case 'expecting':
-        return `Waits for ${waiting.expect} nodes that all see each other; this one sees ${waiting.sees}`
+        return `Waiting for ${waiting.expect} nodes that all see each other; this one sees ${waiting.sees}`
       case 'seeds-silent':
-        return `Waits for a member of cluster "${name}" at ${seeds.join(', ')}`
+        return `Waiting for a member of cluster "${name}" at ${seeds.join(', ')}`
       default:
-        return `In no cluster "${name}" yet`
+        return `Not a member of cluster "${name}" yet`
     }
   }
 }
 
-/** Who holds no ranges waits for others to found. */
+/** The value of `cluster.expect`. A node without stateful roles gets 0, because it cannot bootstrap a cluster. */
 function foundersExpected({ cluster, node }: Config): number {
   return isStateful(node.roles) ? (cluster.expect ?? 0) : 0
 }
 
-/** A port alone where links listen as gossip does, so that the address may change. */
-function toldAddress({ cluster, rpc }: Config, port: number): string {
+/**
+ * The RPC address to advertise. If RPC listens on the gossip host, only the port is advertised, so that the host
+ * address can change.
+ */
+function advertisedRpcAddress({ cluster, rpc }: Config, port: number): string {
   if (rpc.host === cluster.host || isWildcard(rpc.host)) return String(port)
   return addressOf(rpc.host, port)
 }
 
-/** Such as an id that another process has, or a program that is too old: nothing that this node says is believed. */
+/**
+ * Exits the process because the cluster rejects this node, for example for a duplicate node id or a version that is too
+ * old.
+ */
 export function endWithoutCluster(error: Error, { log, refuse }: NodeContext): void {
   if (refuse !== undefined) return refuse(error)
-  log.error({ err: error }, 'The process ends: it cannot be a member of its cluster')
+  log.error({ err: error }, 'The cluster rejected this node: exiting')
   process.exit(1)
 }

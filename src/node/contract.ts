@@ -4,48 +4,48 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 
-/** In the data folder: what a node knows of its cluster. */
+/** The file in the data directory that holds the node's membership state. */
 export const CLUSTER_FILE = 'cluster.json'
 
-/** What the command line hands to the composition root. */
+/** The context that the command line passes to `startNode`. */
 export interface NodeContext {
   log: Logger
-  /** Of the data folder: the same at every start. */
+  /** The node id. It is stored in the data directory and survives restarts. */
   hostId: HostId
-  /** Absolute path of the data folder, which this process holds alone. */
+  /** Absolute path of the data directory, which this process has locked. */
   dataPath: string
   version: string
   /** Ends the process with one error line, because the node must not run. Absent: the error is logged and the process exits. */
   refuse?: (error: Error) => void
 }
 
-/** The same for a node that serves. */
+/** The context of a running node, whose log level can be changed. */
 export interface ServingContext extends NodeContext {
   log: LeveledLogger
 }
 
 /** One running node. */
 export interface RunningNode {
-  /** What is open, with the addresses in use: a port 0 is replaced by the one that was free. */
+  /** The open listeners with their bound addresses. A configured port 0 is replaced with the actual port. */
   listeners: ListenerInfo[]
   health(): Health
-  /** All figures of this node, as /metrics shows them. */
+  /** All metric sources of this node, as served by /metrics. */
   metrics: MetricSource[]
   /**
    * Resolves when the cluster has accepted this node, or cannot decide in a few seconds. Until then the node may still be
    * refused, so it must not be announced as ready.
    */
   admitted(): Promise<void>
-  /** Resolves when this node was decommissioned: it is to be stopped, and never started again. */
+  /** Resolves when this node has been decommissioned. The caller must stop it, and it cannot be restarted. */
   left: Promise<void>
-  /** Closes everything in order. Called once; the caller bounds it in time. */
+  /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
 }
 
 export interface ListenerInfo {
-  /** As in the configuration; `api` for the HTTP side. */
+  /** The name in the configuration, or `api` for the HTTP server. */
   name: string
   type: string
-  /** `127.0.0.1:1883`, or the path of a unix socket; `http://127.0.0.1:8091` for the HTTP side. */
+  /** `127.0.0.1:1883`, the path of a unix socket, or `http://127.0.0.1:8091` for the HTTP server. */
   address: string
 }

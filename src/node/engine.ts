@@ -10,33 +10,36 @@ import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
 
-/** What an engine has written as soon as it was opened once, below the folder of the store. */
-const TRACES: Record<DiskEngine, string> = { rocksdb: 'rocksdb/CURRENT', lmdb: 'lmdb/data.mdb' }
+/** A file that each engine creates when it is first opened, relative to the store directory. */
+const MARKER_FILES: Record<DiskEngine, string> = { rocksdb: 'rocksdb/CURRENT', lmdb: 'lmdb/data.mdb' }
 const NAMES: Record<DiskEngine, string> = { rocksdb: 'RocksDB', lmdb: 'LMDB' }
 
-/** Where a node keeps its state on disk. */
+/** Returns the directory of the storage engine's files. */
 export function storePath(dataPath: string): string {
   return join(dataPath, 'store')
 }
 
-/** An engine, and what is known of its disk. */
+/** An open engine, and whether its disk has lost writes. */
 export interface OpenedEngine {
   engine: Engine
-  /** The disk lost writes that were acknowledged. */
+  /** True if the disk has lost acknowledged writes. */
   lossy: boolean
-  /** Nothing stands on the lost writes any more: what could not be trusted was given up, and that is on disk. */
+  /** Clears the data loss marker. Call it once the affected replicas are dropped and that change is durable. */
   settled(): void
 }
 
-/** Said by engines where a disk has lost writes. */
+/** The text by which an engine's error is recognized as data loss. */
 const LOSS = '--accept-loss'
-/** In the folder of the store while something may stand on lost writes: also after a crash in between. */
+/**
+ * Marker file in the store directory. It exists from the detection of lost writes until the affected replicas are
+ * dropped, and so survives a crash in between.
+ */
 const LOSSY_FILE = 'lossy'
 
 /**
- * As {@link openEngine}, for a node that serves. Where the disk lost writes, the replicas that other nodes can make anew
- * are given up. It refuses to start, unless the loss is accepted, where a range is on this node alone, and where the node
- * never had company: what the disk shows no more may be alone as well.
+ * Like {@link openEngine}, but tolerates lost writes if other nodes can rebuild the affected replicas. Unless the loss
+ * is accepted, it fails if this node has the only replica of a range, or if it never had a peer: the lost writes may
+ * then include such a range.
  */
 export async function openServedEngine(options: Config['store'], context: NodeContext): Promise<OpenedEngine> {
   const path = storePath(context.dataPath)
@@ -46,13 +49,13 @@ export async function openServedEngine(options: Config['store'], context: NodeCo
     try {
       const engine = await openEngine(options, context)
       const lossy = 'lost' in engine && (engine.lost as number) > 0
-      if (lossy) leaveMark(mark)
+      if (lossy) writeMarker(mark)
       return { engine, lossy, settled: () => rmSync(mark, { force: true }) }
     } catch (error) {
       const isLoss = error instanceof BrokerError && error.message.includes(LOSS)
-      if (!isLoss || !hadCompany(context)) throw error
+      if (!isLoss || !hadPeers(context)) throw error
       refused = error
-      leaveMark(mark)
+      writeMarker(mark)
     }
   }
   const engine = await openEngine({ ...options, acceptLoss: true }, context)
@@ -64,8 +67,8 @@ export async function openServedEngine(options: Config['store'], context: NodeCo
   return { engine, lossy: true, settled: () => rmSync(mark, { force: true }) }
 }
 
-/** Others were seen in this node's cluster. */
-function hadCompany({ dataPath }: NodeContext): boolean {
+/** Whether this node's cluster has ever had another member. */
+function hadPeers({ dataPath }: NodeContext): boolean {
   return new StateFile(join(dataPath, CLUSTER_FILE)).read()?.cluster?.lonely === false
 }
 
@@ -74,13 +77,13 @@ function lossRefusal(path: string, alone: readonly string[]): BrokerError {
   return refusal(path, reason)
 }
 
-function leaveMark(mark: string): void {
+function writeMarker(mark: string): void {
   const file = openSync(mark, 'w', 0o600)
   fsyncSync(file)
   closeSync(file)
 }
 
-/** Opens what the node keeps its state in. Rejects with one sentence where that must not be served. */
+/** Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. */
 export async function openEngine(options: Config['store'], context: NodeContext): Promise<Engine> {
   if (options.engine === 'memory') return new MemoryEngine()
   const path = storePath(context.dataPath)
@@ -91,11 +94,11 @@ export async function openEngine(options: Config['store'], context: NodeContext)
   const kind = await chooseEngine(options.engine, path, context)
   const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb(shared))
   if (engine.lost > 0)
-    context.log.warn({ batches: engine.lost }, 'The disk lost durable writes, and store.acceptLoss is set')
+    context.log.warn({ batches: engine.lost }, 'The disk has lost acknowledged writes: continuing without them')
   return engine
 }
 
-// Loaded only where they are used: neither binary runs on every machine.
+// The engines are imported lazily, because neither native binary runs on every platform.
 
 async function openRocks<Shared extends { path: string }>(shared: Shared, options: Config['store']) {
   const { RocksEngine } = await import('../kv/engine/rocksdb/engine.ts')
@@ -108,16 +111,19 @@ async function openLmdb<Shared extends { path: string }>(shared: Shared) {
   return await LmdbEngine.open(shared)
 }
 
-/** What a folder was written with; in a new one RocksDB where its binary runs, else LMDB. */
+/**
+ * Returns the engine of the existing data. For a new directory, `auto` picks RocksDB if its binary runs here, and
+ * otherwise LMDB.
+ */
 async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: NodeContext): Promise<DiskEngine> {
-  const written = (['rocksdb', 'lmdb'] as const).filter((kind) => existsSync(join(path, TRACES[kind])))
+  const written = (['rocksdb', 'lmdb'] as const).filter((kind) => existsSync(join(path, MARKER_FILES[kind])))
   const [found] = written
-  if (written.length > 1) throw refusal(path, 'it holds a database of RocksDB and one of LMDB; move one away')
+  if (written.length > 1) throw refusal(path, 'it contains both a RocksDB and an LMDB database; move one of them away')
   if (found !== undefined && wanted !== 'auto' && wanted !== found) {
     const name = NAMES[found]
     throw refusal(
       path,
-      `${name} wrote it, and store.engine is "${wanted}"; set it to "${found}", or give another folder`,
+      `it was written by ${name}, but store.engine is "${wanted}"; set it to "${found}", or use another directory`,
     )
   }
   if (found !== undefined) return found
@@ -125,7 +131,7 @@ async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: 
   const { whyUnsupported } = await import('../kv/engine/rocksdb/platform.ts')
   const reason = await whyUnsupported()
   if (reason === null) return 'rocksdb'
-  context.log.warn({ reason }, 'The state is kept in LMDB')
+  context.log.warn({ reason }, 'RocksDB is not available: using LMDB')
   return 'lmdb'
 }
 
@@ -133,8 +139,11 @@ function refusal(path: string, reason: string): BrokerError {
   return new BrokerError('STORAGE_FAILED', `Cannot open the database in "${path}": ${reason}`)
 }
 
-/** A failed write or sync is never tried again: what is on disk is unknown, so nothing may be acknowledged any more. */
+/**
+ * Exits after a failed write or sync. It is never retried: the state on disk is unknown, so nothing more may be
+ * acknowledged.
+ */
 export function endAfterDiskFailure(error: Error, context: NodeContext): void {
-  context.log.error({ err: error }, 'The disk failed: the process ends, since it cannot know what is stored')
+  context.log.error({ err: error }, 'Disk write failed: exiting, because the stored state is unknown')
   process.exit(1)
 }

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs'
 
-/** Files that the store, other nodes, HTTP and the rest need beside those of clients. */
-const FILES_KEPT = 500
+/** File descriptors reserved for the store, RPC, HTTP and other uses besides client connections. */
+const FILES_RESERVED = 500
 
-/** Files that this process may open; Infinity where the system does not tell. */
+/** Returns the open file limit of this process, or Infinity if it is unknown. */
 export function openFilesMax(): number {
   try {
     const limit = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))
@@ -14,9 +14,9 @@ export function openFilesMax(): number {
 }
 
 /**
- * Connections that clients may open: where they took the last file, the store could write no more. Where there are few
- * files, half of them are theirs.
+ * Caps the connection limit so that clients cannot use up the file descriptors that the store needs. Under a low open
+ * file limit, clients get half of it.
  */
 export function connectionsWithin(filesMax: number, connectionsMax: number): number {
-  return Math.min(connectionsMax, Math.max(filesMax - FILES_KEPT, Math.floor(filesMax / 2)))
+  return Math.min(connectionsMax, Math.max(filesMax - FILES_RESERVED, Math.floor(filesMax / 2)))
 }

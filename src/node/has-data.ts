@@ -1,6 +1,6 @@
 import type { Engine } from '../kv/engine/engine.ts'
 
-/** Below the first tenant `inbox` keeps what concerns nodes, and when sessions are due. */
+/** The first tenant key of `inbox`. Lower keys hold node records and session deadlines, which are not user data. */
 const FIRST_TENANT = Uint8Array.of(1)
 const FAMILIES = [
   { family: 'dist', start: undefined },
@@ -8,7 +8,7 @@ const FAMILIES = [
   { family: 'retain', start: undefined },
 ] as const
 
-/** Whether anything of users is stored: a session, a subscription, a retained message. */
+/** Whether the engine holds any user data: a session, a subscription or a retained message. */
 export function hasStoredData(engine: Engine): boolean {
   return FAMILIES.some(({ family, start }) => {
     const cursor = engine.cursor(family, { start })

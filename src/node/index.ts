@@ -8,8 +8,8 @@ import { httpEnvironment } from './http-environment.ts'
 import { startPlugins } from './plugins.ts'
 
 /**
- * Builds and starts the modules of one node: plugins, the engine, then all that stands on them. Stopping goes the other way
- * round, so that nothing loses what it stands on.
+ * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
+ * reverse order, so that no module outlives its dependencies.
  */
 export async function startNode(config: Config, context: ServingContext): Promise<RunningNode> {
   const stops: (() => Promise<void>)[] = []
@@ -22,7 +22,7 @@ export async function startNode(config: Config, context: ServingContext): Promis
     stops.push(() => plugins.stop())
     const opening = openServedEngine(config.store, context)
     await threadStarts(opening)
-    // Loaded while the storage thread starts: both take long.
+    // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.engine.close())
     return await assemble({ config, context, plugins, served, stops, stop })
@@ -32,14 +32,14 @@ export async function startNode(config: Config, context: ServingContext): Promis
   }
 }
 
-/** Resolves when the storage thread begins to start, or when the engine is open without one. */
+/** Resolves when the storage thread has been spawned, or when an engine without a thread has opened. */
 async function threadStarts(opening: Promise<unknown>): Promise<void> {
-  let told = () => {}
+  let onWorker = () => {}
   const thread = new Promise<void>((resolve) => {
-    told = resolve
+    onWorker = resolve
   })
-  process.once('worker', told)
-  await Promise.race([opening, thread]).finally(() => process.off('worker', told))
+  process.once('worker', onWorker)
+  await Promise.race([opening, thread]).finally(() => process.off('worker', onWorker))
 }
 
 function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugins> {
@@ -52,7 +52,7 @@ function loadPlugins(config: Config, log: Logger): ReturnType<typeof startPlugin
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
     }),
-    // A node without clients does not know how they come to others.
+    // A node without the mqtt role cannot know whether other nodes' listeners take user names from certificates.
     certificateUsers:
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),

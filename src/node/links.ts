@@ -44,11 +44,14 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
   }
 }
 
-/** News of hosts become peers; a link that breaks makes the underlay look after the host. The returned function ends it. */
+/**
+ * Keeps the RPC peers in sync with gossip membership, and makes the underlay probe a node whose link breaks. Returns a
+ * function that stops both.
+ */
 export function joinPeers(underlay: UnderlayPort, peers: Peers): () => void {
-  for (const host of underlay.members()) learn(peers, { type: 'joined', host })
+  for (const host of underlay.members()) applyNotice(peers, { type: 'joined', host })
   const ends = [
-    underlay.on((notice) => learn(peers, notice)),
+    underlay.on((notice) => applyNotice(peers, notice)),
     peers.watchLinks((node, _kind, state) => {
       if (state === 'waiting') underlay.doubt(node)
     }),
@@ -58,7 +61,7 @@ export function joinPeers(underlay: UnderlayPort, peers: Peers): () => void {
   }
 }
 
-function learn(peers: Peers, notice: UnderlayNotice): void {
+function applyNotice(peers: Peers, notice: UnderlayNotice): void {
   switch (notice.type) {
     case 'joined':
     case 'alive':
@@ -84,6 +87,6 @@ function tlsOptionsOf({ cert, key, ca }: Credentials): TlsOptions {
 function listenFailure(host: string, port: number, error: unknown): unknown {
   const { code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
   if (code !== 'EADDRINUSE') return error
-  const message = `Cannot listen on ${host}:${port} (rpc): another process uses it; change rpc.host or rpc.port`
+  const message = `Cannot listen on ${host}:${port} (rpc): the address is already in use; change rpc.host or rpc.port`
   return new BrokerError('UNAVAILABLE', message, { cause: error })
 }

@@ -32,12 +32,15 @@ import { startMetrics } from './wiring/telemetry.ts'
 import { followRecords } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 
-// What `startRpc` would load by itself, later.
+// Preloads what `startRpc` would otherwise import later.
 import '../rpc/grpc/index.ts'
 
-/** For others to take over what this node leads, when it stops. */
+/** How long a stopping node waits for other nodes to take over its leaders. */
 const DRAIN_MS_MAX = 3_000
-/** What follows the clients when it stops, where no other node answers: leases, links, gossip. */
+/**
+ * Shutdown time reserved for the steps after clients are disconnected (leases, RPC, gossip), in case no other node
+ * responds.
+ */
 const REST_MS_MAX = 4_000
 
 export interface Assembly {
@@ -45,12 +48,15 @@ export interface Assembly {
   context: ServingContext
   plugins: Awaited<ReturnType<typeof startPlugins>>
   served: OpenedEngine
-  /** What has started is added, with how it stops. */
+  /** Each module that starts appends its stop function. */
   stops: (() => Promise<void>)[]
   stop(): Promise<void>
 }
 
-/** The cluster, then the services on their ranges, then the front end, last the HTTP side, and others are told. */
+/**
+ * Starts cluster membership, the services on their ranges, the MQTT server and the HTTP server, in this order, and then
+ * announces the node.
+ */
 export async function assemble({ config, context, plugins, served, stops, stop }: Assembly): Promise<RunningNode> {
   const { log, hostId } = context
   const { engine, lossy, settled } = served
@@ -94,7 +100,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   })
   stops.push(() => services.stop())
   ranges.start()
-  // The first batch that is synced holds what was given up.
+  // The first synced batch contains the removal of the replicas that lost writes.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
 
@@ -122,13 +128,13 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     tolerance: ranges.readiness.tolerance(),
   })
   cluster.control.serve(status)
-  const { left, depart } = departureOf(cluster)
+  const { left, depart } = leaveSignalOf(cluster)
   const desk = openDesk(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
   const parts = { config, cluster, ranges, desk, services, plugins, mqtt, clock, log }
-  const upkeep = openUpkeep({ ...parts, log, placesFor: rebalance.placesFor })
+  const logAndDrain = openUpkeep({ ...parts, log, placesFor: rebalance.placesFor })
   const routes = namingRoutes(
-    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...upkeep],
+    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...rebalance.routes, ...trafficRoutes, ...logAndDrain],
     new Names(() => cluster.roster.list().members),
   )
   const { version } = context
@@ -168,7 +174,7 @@ function openClusterClock({ dataPath, log }: ServingContext, stops: Assembly['st
 }
 
 /** `left` resolves when `depart` is called, after which the node leaves the cluster permanently. */
-function departureOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
+function leaveSignalOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
   let depart = () => {}
   const left = new Promise<void>((resolve) => {
     depart = () => {
@@ -189,7 +195,7 @@ function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): 
   const waiting = cluster.health()
   const all = [...cluster.clocks(), ...waiting, ...reasons]
   if (!ranges.keeper.draining) return healthFrom(ready && waiting.length === 0, all)
-  const drained = { part: 'node', message: 'It is drained: clients go to other nodes' }
+  const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
 }
 
@@ -200,7 +206,10 @@ function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {
   ]
 }
 
-/** So long a stop may wait for clients' sessions to be given up, and still end in time whatever other nodes do. */
+/**
+ * How long a shutdown may wait for client sessions to be released, and still finish in time if other nodes do not
+ * respond.
+ */
 function clientsMsMax({ node }: Config): number {
   const stopMsMax = node.stopSecondsMax * 1_000
   return Math.max(stopMsMax / 4, stopMsMax - DRAIN_MS_MAX - REST_MS_MAX)

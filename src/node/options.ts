@@ -6,10 +6,10 @@ import type { MqttOptions } from '../mqtt/index.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
 
-/** As it is built: this module is in a file of this folder there too. */
+/** Path of the TLS offload program. It is relative to this directory, in which the build also places this module. */
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
 
-/** The front end's options, as the configuration gives them. */
+/** Derives the options of the MQTT server from the configuration. */
 export function mqttOptions(config: Config): MqttOptions {
   const { limits, flapping, listeners } = config.mqtt
   return {
@@ -33,7 +33,7 @@ export function mqttOptions(config: Config): MqttOptions {
   }
 }
 
-/** Who may do what over HTTP. */
+/** Lists the configured API tokens. `api.token` has the admin role. */
 export function apiTokens({ api }: Pick<Config, 'api'>): ApiToken[] {
   const tokens = Object.entries(api.tokens).map(([name, { token, role, tenant }]): ApiToken => {
     return { name, token: token!, role, tenant: tenant as TenantId | null }

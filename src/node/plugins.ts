@@ -41,54 +41,54 @@ import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-sour
 export interface PluginHostOptions extends AuthChoice {
   /** Modules of event plugins. */
   events?: readonly string[]
-  /** Modules of the other kinds; null = the built-in. */
+  /** Modules of the single-instance plugins. Null selects the built-in behaviour. */
   settings?: string | null
   throttle?: string | null
   balancer?: string | null
   userProperties?: string | null
   /** Modules of sub-brokers. */
   subBrokers?: readonly string[]
-  /** Where events go, by name. */
+  /** Event sinks by name. */
   sinks?: { readonly [name: string]: SinkOptions }
   /** `tenants` of the configuration. */
   tenants: ConfiguredSettings
-  /** How long a plugin may take to answer. */
+  /** Timeout of a plugin call. */
   deadlineMs?: number
-  /** The least important events that go to the log. */
+  /** Minimum level of the events that are logged. */
   logLevel?: EventLevel
 }
 
-/** Every plugin of a node, ready to be asked. Nothing here throws, and everything answers in time. */
+/** The loaded plugins of a node. They are guarded: no call throws or exceeds its timeout. */
 export interface Plugins extends MetricSource {
   readonly auth: AuthGate
   readonly settings: SettingsSource
   readonly events: EventBus
-  /** What tenants use and may use: the limits of their settings, and what the throttle plugin says. */
+  /** Tenant usage and quotas, from the tenant settings and the throttle plugin. */
   readonly quotas: Quotas
   readonly balancer: BalancerPlugin
-  /** Null: what clients publish goes on as it came. */
+  /** Null if user properties are forwarded unchanged. */
   readonly userProperties: UserPropertiesPlugin | null
-  /** By name. */
+  /** Sub-broker plugins by name. */
   readonly subBrokers: ReadonlyMap<string, SubBrokerGate>
   readonly reservedTopics: ReservedTopics
-  /** The broker runs: plugins that need it may begin. */
+  /** Gives sub-brokers and topic sinks access to the broker. Call it once the broker is running. */
   serve(broker: BrokerAccess): void
-  /** From now on the log tells events of that level, and of those above it. */
+  /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
   stop(): Promise<void>
 }
 
-/** A settings plugin is asked again for every tenant within this time. */
+/** Every tenant's settings are refreshed from the settings plugin within this period. */
 const SETTINGS_REFRESH_MS = 5_000
 const SETTINGS_STEP_MS = 100
 const LOG_LINES_MAX = 10
 const LOG_PERIOD_MS = 10_000
-/** A plugin that does not stop may not keep the broker from it. */
+/** How long a shutdown waits for the plugins to stop. */
 const STOP_MS_MAX = 5_000
 
 /**
- * Loads and starts the plugins that the configuration names. One that cannot be loaded, has the wrong shape or does
- * not start throws: the broker must not run without the rules that its owner asked for.
+ * Loads and starts the configured plugins. Throws if one cannot be loaded, has the wrong shape or fails to start,
+ * because the broker must not run without the configured rules.
  */
 export async function startPlugins(options: PluginHostOptions): Promise<Plugins> {
   const { clock, logger } = options
@@ -129,7 +129,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
   for (const specifier of options.subBrokers ?? []) {
     const plugin = await load<SubBrokerPlugin>('sub-broker', specifier, SUB_BROKER_SHAPE)
     if (subBrokers.has(plugin.name)) {
-      const text = `Cannot load sub-broker plugin "${specifier}": another one is called "${plugin.name}" too`
+      const text = `Cannot load sub-broker plugin "${specifier}": another plugin is already named "${plugin.name}"`
       throw new BrokerError('PLUGIN_FAILED', text)
     }
     subBrokers.set(plugin.name, new SubBrokerGate(plugin, guardOptions))
@@ -157,8 +157,8 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     if (events.enabled('settings.changed')) events.report('settings.changed', tenant, '', 0, {})
   })
   const endRefresh = settingsPlugin === null ? () => {} : refreshSteadily(settings, clock)
-  const asked = throttle === unlimited ? unlimited : guardThrottle(throttle, guards.throttle)
-  const quotas = new Quotas({ clock, settings, events, throttle: asked })
+  const guardedThrottle = throttle === unlimited ? unlimited : guardThrottle(throttle, guards.throttle)
+  const quotas = new Quotas({ clock, settings, events, throttle: guardedThrottle })
   quotas.start()
   let stopped: Promise<void> | null = null
   return {
@@ -208,7 +208,7 @@ async function startAuth(auth: AuthGate): Promise<void> {
   }
 }
 
-/** Asks for a fiftieth of the tenants at a time: a hundred thousand never hold up the event loop. */
+/** Refreshes a fiftieth of the tenants per step, so that even 100,000 tenants do not block the event loop. */
 function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
   let cancel = () => {}
   const step = (): void => {
@@ -221,7 +221,10 @@ function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
   return () => cancel()
 }
 
-/** In doubt a tenant may go on: the quota is there to protect others, not to be an outage of its own. */
+/**
+ * Fails open: if the plugin fails, the tenant is not throttled. A quota protects other tenants and must not cause an
+ * outage itself.
+ */
 function guardThrottle(plugin: ThrottlePlugin, guard: PluginGuard): ThrottlePlugin {
   return {
     hasResource: (tenant, resource) =>
@@ -234,7 +237,7 @@ function guardThrottle(plugin: ThrottlePlugin, guard: PluginGuard): ThrottlePlug
   }
 }
 
-/** In doubt a client stays. */
+/** If the plugin fails, the client is not redirected. */
 function guardBalancer(plugin: BalancerPlugin, guard: PluginGuard): BalancerPlugin {
   return {
     redirect: (client) =>
@@ -248,10 +251,10 @@ function checkedRedirect(answer: ReturnType<BalancerPlugin['redirect']>): typeof
   if (answer === null) return null
   const { permanent, reference } = answer
   if (typeof permanent === 'boolean' && (reference === null || typeof reference === 'string')) return answer
-  throw new TypeError('redirect() must give null or { permanent: boolean, reference: string | null }')
+  throw new TypeError('redirect() must return null or { permanent: boolean, reference: string | null }')
 }
 
-/** Ends when all have stopped or failed to, at the latest after {@link STOP_MS_MAX}. */
+/** Resolves when every plugin has stopped or failed, or after {@link STOP_MS_MAX}. */
 function stopAll(plugins: readonly { name: string; stop?(): Promise<void> }[], clock: Clock): Promise<void> {
   const stops = plugins.map(async (plugin) => plugin.stop?.())
   return new Promise((done) => {

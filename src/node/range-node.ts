@@ -32,12 +32,12 @@ import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { ANSWERS } from '../kv/store/transport/response-codec.ts'
 import type { Peers } from '../rpc/index.ts'
 
-/** What ranges need of this node's place among the others: a `ClusterNode` has it. */
+/** The part of `ClusterNode` that the range layer uses. */
 export interface RangeCluster {
   readonly underlay: Pick<UnderlayHost, keyof UnderlayPort | 'stateAgeMs' | 'founded'>
   readonly overlay: Pick<Overlay, 'keys'>
   readonly peers: Peers
-  /** Of this process: higher than those of its host before it. */
+  /** The incarnation of this process, higher than that of any earlier process of this node. */
   readonly incarnation: number
 }
 
@@ -46,27 +46,27 @@ export interface RangeNodeOptions {
   clusterName: string
   replication: Replication
   engine: Engine
-  /** Its disk lost writes that were acknowledged. */
+  /** True if the disk has lost acknowledged writes. */
   lossy: boolean
-  /** A write that waits longer for the disk holds back what needs space. */
+  /** Disk stall threshold. While a write takes longer, writes that need space are rejected. */
   hangMs: number
   clock: ClusterClock
   random: Random
   log: Logger
-  /** The disk failed: the process must end. */
+  /** Called when the disk fails. The process must exit. */
   fatal: (error: Error) => void
-  /** The cluster does not take this node: the process must end. */
+  /** Called when the cluster rejects this node. The process must exit. */
   banned: (error: Error) => void
-  /** Runs a callback after what runs now: a turn of the loop. Default setImmediate. */
+  /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
 }
 
-/** What this program can do that older ones could not: gates open by it. */
+/** The features that this version supports. A feature gate opens once every node has its feature. */
 const FEATURES: readonly string[] = [SHORT_LOGS, ...INBOX_FEATURES]
-/** Services of users, whose first ranges the founder creates. */
+/** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
 
-/** The store of this node among those of the others. */
+/** Wires this node's store to the cluster: Raft transport, store reports, balancers, leases and the metadata range. */
 export class RangeNode implements MetricSource {
   readonly store: Store
   readonly tidings: Tidings
@@ -74,7 +74,7 @@ export class RangeNode implements MetricSource {
   readonly metaRanges: MetaRanges
   readonly keeper: Keeper
   readonly readiness: Readiness
-  /** One for both kinds of leases. */
+  /** The transport shared by node leases and match leases. */
   readonly leaseLinks: LeaseLinks
   readonly matchLeases: MatchLeases
   readonly #options: RangeNodeOptions
@@ -82,10 +82,10 @@ export class RangeNode implements MetricSource {
   readonly #calls: RangeCalls
   readonly #sizes: Sizes
   readonly #founding: Founding
-  readonly #opened = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
+  readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
   readonly #unwatch: (() => void)[] = []
-  #founds: boolean
-  /** As of the last rules that made sense. */
+  #mayBootstrap: boolean
+  /** The last valid balancer rules, cached by metadata revision. */
   #rules: { revision: number; rules: Rules } | null = null
 
   constructor(options: RangeNodeOptions) {
@@ -113,7 +113,7 @@ export class RangeNode implements MetricSource {
     this.#links.attach(this.store)
     this.tidings = new Tidings(cluster.overlay.keys, clock)
     this.#sizes = new Sizes(engine, clock, (service, key) => this.cutNear(service, key))
-    this.#founds = mayFound(cluster)
+    this.#mayBootstrap = mayBootstrap(cluster)
     this.metaRanges = this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: () => META_RANGE_BYTES,
       watch: ({ group }) => ({
@@ -166,13 +166,14 @@ export class RangeNode implements MetricSource {
         ...{ services: SERVICES, features: FEATURES, state: () => this.meta.state, banned },
         founded: () => underlay.founded(),
       },
-      () => this.#founds,
+      () => this.#mayBootstrap,
     )
     this.#unwatch.push(
       underlay.on((notice) => {
-        if (notice.type === 'formed') this.#found()
+        if (notice.type === 'formed') this.#bootstrap()
         else if (notice.type === 'adopted') this.#founding.start()
-        // Its ranges need not wait for a whole timeout.
+        // Notify the store, so that ranges led by that node elect a new leader without waiting for a full election
+        // timeout.
         else if (notice.type === 'suspect' || notice.type === 'dead') this.store.suspect(notice.host.id)
       }),
     )
@@ -187,22 +188,22 @@ export class RangeNode implements MetricSource {
     return this.#founding.done
   }
 
-  /** After all services are open. */
+  /** Call this after all services have been opened with {@link serve}. */
   start(): void {
     this.keeper.start()
     this.readiness.start()
     this.#founding.start()
   }
 
-  /** Opens the ranges of a service that are on this node, and gives a client for all of them. */
+  /** Opens the local replicas of a service, and returns a client for all its ranges in the cluster. */
   serve<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
     options: ServeOptions<Command> = {},
   ): RangeClient<Command, Response, Query, Answer> {
     const { service } = coprocessor
-    this.#opened.set(service, (key) => cutFor(coprocessor, key))
-    const stores = this.#founds ? [this.#options.cluster.underlay.self.id] : []
+    this.#splitKeyFinders.set(service, (key) => cutFor(coprocessor, key))
+    const stores = this.#mayBootstrap ? [this.#options.cluster.underlay.self.id] : []
     const { initialSplits: splits = [], watch } = options
     const local = this.store.open(coprocessor, observer, { splits, stores, watch })
     const codec = {
@@ -211,19 +212,22 @@ export class RangeNode implements MetricSource {
       values: ANSWERS,
     }
     const transport = this.#calls.join(service, local, codec, () => this.tidings.landscape(service))
-    transport.reachesMajority = (range) => hasMajority(range, this.#reached())
+    transport.reachesMajority = (range) => hasMajority(range, this.#reachableNodes())
     return this.store.client(coprocessor, transport, options)
   }
 
-  /** A link that falls silent is found out within 3 s; gossip, which asks one node at a time, may take twice that. */
-  #reached(): ReadonlySet<string> {
+  /**
+   * The live nodes whose Raft link works. A dead link is detected within 3 s, while gossip probes one node at a time
+   * and may take twice as long.
+   */
+  #reachableNodes(): ReadonlySet<string> {
     const { peers } = this.#options.cluster
-    const isWhole = (id: string) => ['open', 'idle'].includes(peers.linkState(id as HostId, 'raft'))
-    return new Set([...this.#near('alive')].filter(isWhole))
+    const isLinked = (id: string) => ['open', 'idle'].includes(peers.linkState(id as HostId, 'raft'))
+    return new Set([...this.#membersIn('alive')].filter(isLinked))
   }
 
-  /** This node, and those in one of these states that links open to. */
-  #near(...states: HostState[]): ReadonlySet<string> {
+  /** This node, and the members in one of `states` that are not rejected for their clock. */
+  #membersIn(...states: HostState[]): ReadonlySet<string> {
     const { underlay, peers } = this.#options.cluster
     const near = underlay.members().filter(({ id, state }) => states.includes(state) && !peers.clocks.apart.has(id))
     return new Set([underlay.self.id, ...near.map(({ id }) => id)])
@@ -233,7 +237,7 @@ export class RangeNode implements MetricSource {
     return this.store.led(service)
   }
 
-  /** Of node leases, for a service. */
+  /** The ports that a service's node leases use. */
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
@@ -250,33 +254,33 @@ export class RangeNode implements MetricSource {
     return this.#options.replication
   }
 
-  /** Where a cut near a key may lie; null: nowhere near. */
+  /** Returns a valid split key near `key`, or null if there is none. */
   cutNear(service: ServiceName, key: Uint8Array): Uint8Array | null {
-    return this.#opened.get(service)?.(key) ?? null
+    return this.#splitKeyFinders.get(service)?.(key) ?? null
   }
 
-  /** Reads the range through. */
+  /** Returns the key that splits a range in half by size. Scans the whole range. */
   async middleOf(range: RangeDescriptor): Promise<Uint8Array | null> {
     return (await this.#sizes.measure(range)).middle
   }
 
-  /** What balancers strive for now. */
+  /** Returns the effective balancer rules. */
   rules(): Rules {
     const { revision } = this.meta.state
     if (this.#rules?.revision === revision) return this.#rules.rules
     const before = this.#rules?.rules
     let rules: Rules
     try {
-      rules = this.#cuttable(rulesOf(this.#options.replication, this.meta.state))
+      rules = this.#withValidSplitKeys(rulesOf(this.#options.replication, this.meta.state))
     } catch (error) {
-      this.#options.log.error({ err: error }, 'The rules of the balancers make no sense: those before them stay')
+      this.#options.log.error({ err: error }, 'Invalid balancer rules: keeping the previous ones')
       rules = before ?? rulesOf(this.#options.replication, new MetaObserver().state)
     }
     this.#rules = { revision, rules }
     return rules
   }
 
-  /** The faults of the local store. {@link readiness} has the whole picture. */
+  /** The faults of the local store. {@link readiness} also covers the state of the cluster. */
   health(): HealthReason[] {
     return this.store.health()
   }
@@ -285,22 +289,30 @@ export class RangeNode implements MetricSource {
     this.store.collect(sink)
     this.readiness.collect(sink)
     const { refused, malformed } = this.#links
-    sink.counter('flockmq_store_packets_refused_total', 'Packets of stores that a link did not take', refused)
-    sink.counter('flockmq_store_packets_malformed_total', 'Packets of stores that could not be read', malformed)
+    sink.counter(
+      'flockmq_store_packets_refused_total',
+      'Store-to-store packets dropped because the RPC link did not accept them',
+      refused,
+    )
+    sink.counter('flockmq_store_packets_malformed_total', 'Malformed store-to-store packets received', malformed)
     this.matchLeases.collect(sink)
     const leases = this.leaseLinks
-    sink.counter('flockmq_lease_messages_refused_total', 'Messages of leases that a link did not take', leases.refused)
-    sink.counter('flockmq_lease_frames_malformed_total', 'Frames of leases that could not be read', leases.malformed)
+    sink.counter(
+      'flockmq_lease_messages_refused_total',
+      'Lease messages dropped because the RPC link did not accept them',
+      leases.refused,
+    )
+    sink.counter('flockmq_lease_frames_malformed_total', 'Malformed lease frames received', leases.malformed)
   }
 
-  /** Gives the leaders of this store away, as far as others can take them. */
+  /** Transfers this store's leaderships to other nodes where possible. */
   async drain(msMax: number): Promise<void> {
     await this.keeper.drain(msMax)
   }
 
-  /** What was founded here is given up, for an older cluster. */
+  /** Discards the ranges that this node bootstrapped, before it joins an older cluster. */
   async dissolve(): Promise<void> {
-    this.#founds = false
+    this.#mayBootstrap = false
     await this.store.reset()
     this.#options.clock.reset()
   }
@@ -323,8 +335,8 @@ export class RangeNode implements MetricSource {
     this.store.abandon()
   }
 
-  /** Where a service cannot be cut at a key that a rule names, its range begins near there. */
-  #cuttable(rules: Rules): Rules {
+  /** Moves each `preSplit` key of the rules to the nearest valid split key of its service. */
+  #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {
       const preSplit = own.preSplit?.flatMap((key) => this.cutNear(service as ServiceName, key) ?? [])
       return [service, preSplit === undefined ? own : { ...own, preSplit }]
@@ -332,26 +344,26 @@ export class RangeNode implements MetricSource {
     return { ...rules, services: Object.fromEntries(services) }
   }
 
-  #found(): void {
+  #bootstrap(): void {
     const known = this.store.ranges()
-    this.#founds = true
-    for (const service of this.#opened.keys()) {
+    this.#mayBootstrap = true
+    for (const service of this.#splitKeyFinders.keys()) {
       if (!known.some(({ descriptor }) => descriptor.service === service)) this.store.begin(service)
     }
     this.#founding.start()
   }
 }
 
-/** Of its store: the cluster's own records are wherever others are. */
+/** The roles of a node's store. Every node with a stateful role can also hold the `cluster` metadata range. */
 function rolesOf(host: HostRecord): readonly string[] {
   const { roles } = identityOf(host)
   return isStateful(roles) ? [...roles, 'cluster'] : roles
 }
 
 /**
- * This host founds and has not ended that; or nobody else has ever been in its cluster. In both cases nobody else can have
- * created what it creates.
+ * Whether this node may create the first ranges: it is still bootstrapping, or its cluster never had another member. In
+ * both cases no other node can have created them.
  */
-function mayFound({ underlay }: RangeCluster): boolean {
+function mayBootstrap({ underlay }: RangeCluster): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true
 }

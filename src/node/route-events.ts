@@ -2,12 +2,12 @@ import { BrokerError } from '../base/errors.ts'
 import type { RouteChanged } from '../dist/index.ts'
 import { type EventBus, failureWord } from '../events/index.ts'
 
-/** Tells of routes that this node asked to be added or removed. */
+/** Returns a callback that emits an event for each route that this node adds or removes. */
 export function tellRoutes(events: EventBus): RouteChanged {
   return ({ op, tenant, filter, receiver }, error) => {
     const client = receiver.kind === 'inbox' ? receiver.inbox : ''
     const detail = { filter, receiver: receiver.kind }
-    // This node stops: the others take its routes back.
+    // This node is shutting down, and other nodes will remove its routes.
     if (error instanceof BrokerError && error.code === 'CLOSED') return
     if (error !== null) {
       const failure = { ...detail, reason: failureWord(error), message: error.message }

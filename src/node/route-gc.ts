@@ -4,10 +4,12 @@ import type { Logger } from '../base/logging.ts'
 import type { DistService } from '../dist/index.ts'
 import { firstRouteOf, type LocalTable } from '../mqtt/index.ts'
 
-const AGAIN_MS = 1_000
+const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
-/** The routes of nodes as such: of this one, and of those that are gone. */
+/**
+ * Manages the routes of whole nodes: removes those of dead incarnations, and recreates this node's after it was fenced.
+ */
 export class NodeRoutes {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
 
@@ -18,8 +20,8 @@ export class NodeRoutes {
   }
 
   /**
-   * Takes back what an earlier run of `node`, which is this one, has left, again and again: it had asked for a route when it
-   * died, and a range that had no leader then may have made it long after the others had taken its routes back.
+   * Periodically removes routes left by an earlier incarnation of `node`, which is this node. A route that was in
+   * flight when that process died can be applied by a leaderless range long after the other nodes cleaned up.
    */
   sweep(node: string): void {
     const { dist, table, clock, log } = this.#parts
@@ -28,9 +30,9 @@ export class NodeRoutes {
       if (!dist.ready()) return
       dist.fence(node, table.oldestRoute).then(
         (routes) => {
-          if (routes > 0) log.info({ routes }, 'Took back routes that an earlier run of this node had asked for')
+          if (routes > 0) log.info({ routes }, 'Removed stale routes of an earlier incarnation of this node')
         },
-        (error: unknown) => log.debug({ err: error }, 'Could not take old routes back: it is tried again'),
+        (error: unknown) => log.debug({ err: error }, 'Cannot remove stale routes: will retry'),
       )
     })
   }
@@ -39,26 +41,29 @@ export class NodeRoutes {
     this.#stopTimer()
   }
 
-  /** Those that a node has made, by this incarnation or an earlier one. */
+  /** Removes the routes that a node created in `incarnation` or an earlier one. */
   async takeBack(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
-    if (!dist.ready()) throw new BrokerError('UNAVAILABLE', 'Cannot take routes back: they are being loaded')
+    if (!dist.ready()) throw new BrokerError('UNAVAILABLE', 'Cannot remove routes: the route table is loading')
     const routes = await dist.fence(node, firstRouteOf(incarnation + 1))
-    if (routes > 0) log.info({ host: node, routes }, `Took back routes of subscribers that node ${node} left behind`)
+    if (routes > 0) log.info({ host: node, routes }, `Removed the routes of fenced node ${node}`)
   }
 
-  /** All of this node, which begins anew: until then it accepts no publish that its own subscribers might miss. */
+  /**
+   * Recreates all routes of this node under a new incarnation. QoS 1 and 2 matching is suspended meanwhile, so that
+   * local subscribers miss no acknowledged publish.
+   */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts
-    const settle = dist.doubt()
+    const resume = dist.doubt()
     for (;;) {
       try {
         await table.renew(firstRouteOf(incarnation))
-        return settle()
+        return resume()
       } catch (error) {
-        log.warn({ err: error }, 'Could not make the routes of this node again: it is tried again')
+        log.warn({ err: error }, 'Cannot recreate the routes of this node: retrying')
       }
-      await new Promise<void>((resolve) => void clock.after(AGAIN_MS, resolve))
+      await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
     }
   }
 }

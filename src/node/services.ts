@@ -40,12 +40,12 @@ import { tellRoutes } from './route-events.ts'
 import { NodeRoutes } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
-/** Approximate bytes of the cache from topics to routes. */
+/** Approximate size limit of the cache from topics to matching routes. */
 const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 
 export interface ServiceOptions {
   clock: Clock
-  /** Issues message timestamps: that of the cluster clock. Default: a new one. */
+  /** Issues message timestamps, normally from the cluster clock. Default: a new hybrid clock. */
   hlc?: HybridClock
   random: Random
   log: Logger
@@ -54,30 +54,30 @@ export interface ServiceOptions {
     subBrokers?: RouterParts['brokers']
     settings: SettingsSource
     events: EventBus
-    /** Absent: wills are as their CONNECTs were allowed. */
+    /** Authorizes a will again when it is published. If absent, the check at CONNECT is the only one. */
     auth?: AuthGate
     quotas?: Quotas
     reservedTopics: ReservedTopics
   }
   ranges: RangeHome
-  /** This node is to have all routes: until it has them it is not ready. Default true. */
+  /** Whether this node matches publishes. If so, it is not ready until it has loaded all routes. Default true. */
   matches?: boolean
-  /** The other nodes. Absent: there are none, and never will be. */
+  /** Access to the other nodes. Absent for a standalone store. */
   others?: OtherFrontEnds
-  /** Numbers the lives of this node: see `StoredIncarnations`. */
+  /** Issues this node's lease incarnations: see `StoredIncarnations`. */
   incarnations: Incarnations
-  /** Of the ranges of `inbox`; absent: see {@link others}. */
+  /** Node lease ports for the `inbox` ranges. Absent for a standalone store. */
   leases?: LeasePorts
-  /** Runs a callback after what runs now: a turn of the loop. Default setImmediate. */
+  /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
 }
 
-/** A stop waits so long for wills and routes of sessions that have just ended. */
+/** How long a shutdown waits for the wills and route removals of sessions that just ended. */
 const SETTLE_MS = 3_000
 
-/** The stateful services of a node on their ranges, and what the front end needs of them. */
+/** The stateful services of a node (dist, inbox and retain), and the parts of them that the MQTT server uses. */
 export interface Services extends MetricSource {
-  /** What this node answers for: of the ranges that it leads. */
+  /** Statistics of the ranges that this node leads. */
   stored(): Stored
   storedByTenant(): { sessions: ReadonlyMap<string, TenantStored>; retained: ReadonlyMap<string, RetainStats> }
   parts: Pick<MqttParts, 'router' | 'table' | 'dist' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'>
@@ -85,37 +85,40 @@ export interface Services extends MetricSource {
   stop(): Promise<void>
 }
 
-/** The nodes whose clients are one with those of this node. */
+/** Access to the MQTT servers of the other nodes. */
 export interface OtherFrontEnds {
   peers: Peers
-  /** Of this process: higher than those of its host before it. */
+  /** The incarnation of this process, higher than that of any earlier process of this node. */
   incarnation: number
-  /** Clients connect to this node too. */
+  /** Whether this node accepts MQTT clients. */
   hasClients: boolean
   /** Ranges of `inbox` that this node's store leads. */
   led: () => readonly RangeDescriptor[]
-  /** Tells the nodes with clients that live, this one too where it is one, now and at each change. The returned function ends it. */
+  /**
+   * Calls `listener` with the live nodes that have the mqtt role, including this one, now and on every change. Returns
+   * a function that unsubscribes.
+   */
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
 }
 
-/** Where the services' ranges are. */
+/** The range layer on which the services run. */
 export interface RangeHome extends MetricSource {
   serve<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
     options?: ServeOptions<Command>,
   ): RangeClient<Command, Response, Query, Answer>
-  /** Whose ranges this node leads. Absent: all that are here. */
+  /** The ranges of a service that this node leads. If absent, all local ranges count. */
   led?(service: ServiceName): readonly RangeDescriptor[]
   /** Whether a feature gate is open. Absent: all are, because there are no other nodes. */
   isOpen?(gate: string): boolean
-  /** Of the replicas of `dist` here. Absent: no other node can have any. */
+  /** Match leases of the local `dist` replicas. Absent for a standalone store. */
   matchLeases?: MatchLeases
   health(): HealthReason[]
   /** Compares this node with the others. Absent for a standalone store, which is ready unless it has a fault. */
   readiness?: Pick<Readiness, 'require' | 'health'>
   close(): Promise<void>
-  /** Nothing that was opened is served, and nothing is written again. */
+  /** Stops serving the opened ranges without writing anything more. */
   abandon(): void
 }
 
@@ -124,7 +127,7 @@ export function startServices(options: ServiceOptions): Services {
   try {
     return serveOn(options.ranges, { ...options, defer })
   } catch (error) {
-    // What could be read is nobody's to serve.
+    // Start-up failed, so the ranges that did open must not be served.
     options.ranges.abandon()
     throw error
   }
@@ -143,7 +146,7 @@ function serveOn(ranges: RangeHome, options: ServiceOptions & { defer: (callback
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: tellRoutes(plugins.events),
   })
-  // The leases take the first number; the routes are numbered by it.
+  // The inbox leases draw the first incarnation, and the route ids are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({
@@ -223,7 +226,9 @@ interface JoinedFrontEnds extends MetricSource {
   stop(): void
 }
 
-/** Messages to and from the clients of other nodes, and one connection a client id among them all. */
+/**
+ * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
+ */
 function joinFrontEnds(
   { peers, incarnation: run, watchAlive, hasClients, led }: OtherFrontEnds,
   {
@@ -298,31 +303,43 @@ function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain:
   sink.gauge('flockmq_dist_trie_bytes', 'Approximate memory of the match table', routes.trieBytes)
   sink.gauge('flockmq_dist_cache_topics', 'Topics whose matches are cached', routes.cacheEntries)
   sink.counter('flockmq_dist_cache_hits_total', 'Matches answered from the cache', routes.cacheHits)
-  sink.counter('flockmq_dist_cache_misses_total', 'Matches computed', routes.cacheMisses)
-  sink.counter('flockmq_dist_cache_invalidations_total', 'Cached matches ended by a route change', routes.invalidations)
+  sink.counter(
+    'flockmq_dist_cache_misses_total',
+    'Matches computed because the topic was not cached',
+    routes.cacheMisses,
+  )
+  sink.counter(
+    'flockmq_dist_cache_invalidations_total',
+    'Cached matches invalidated by a route change',
+    routes.invalidations,
+  )
   const { publishesWaiting, publishesWaited, publishesRefused } = routes
-  const waiting = 'Publishes of QoS 1 and 2 that wait until this node may match them'
+  const waiting = 'QoS 1 and 2 publishes waiting for a match lease'
   sink.gauge('flockmq_dist_publishes_waiting', waiting, publishesWaiting)
-  sink.counter('flockmq_dist_publishes_waited_total', 'Publishes that waited so', publishesWaited)
-  sink.counter('flockmq_dist_publishes_refused_total', 'Publishes that this node could not match', publishesRefused)
-  sink.gauge('flockmq_inbox_sessions', 'Persistent sessions, where their range is led', sessions.sessions)
-  sink.gauge('flockmq_inbox_attached', 'Those with a connection', sessions.attached)
-  sink.gauge('flockmq_inbox_queued_messages', 'Messages in their queues', sessions.queuedMessages)
-  sink.gauge('flockmq_inbox_queued_bytes', 'Bytes in their queues', sessions.queuedBytes)
-  sink.counter('flockmq_inbox_inserts_total', 'Messages put into queues', sessions.inserts)
-  sink.counter('flockmq_inbox_drops_total', 'Queued messages given up', sessions.drops)
+  sink.counter('flockmq_dist_publishes_waited_total', 'Publishes that waited for a match lease', publishesWaited)
+  sink.counter('flockmq_dist_publishes_refused_total', 'Publishes rejected without a match lease', publishesRefused)
+  sink.gauge('flockmq_inbox_sessions', 'Persistent sessions in ranges that this node leads', sessions.sessions)
+  sink.gauge('flockmq_inbox_attached', 'Persistent sessions with a connected client', sessions.attached)
+  sink.gauge('flockmq_inbox_queued_messages', 'Messages in session queues', sessions.queuedMessages)
+  sink.gauge('flockmq_inbox_queued_bytes', 'Bytes in session queues', sessions.queuedBytes)
+  sink.counter('flockmq_inbox_inserts_total', 'Messages added to session queues', sessions.inserts)
+  sink.counter('flockmq_inbox_drops_total', 'Messages dropped from session queues', sessions.drops)
   sink.counter('flockmq_inbox_wills_total', 'Wills published', sessions.willsFired)
-  sink.gauge('flockmq_inbox_feeds_watching', 'Sessions here whose queues another node pushes', sessions.watching)
-  sink.gauge('flockmq_inbox_feeds_watched', 'Sessions of other nodes whose queues this node pushes', sessions.watched)
-  sink.counter('flockmq_inbox_pushed_total', 'Entries of queues pushed to other nodes', sessions.pushed)
-  sink.counter('flockmq_inbox_malformed_total', 'Messages about feeds that could not be read', sessions.malformed)
-  sink.gauge('flockmq_node_leases', 'Leases that let this node act on sessions, one a range', sessions.leasesHeld)
-  const closedHelp = 'Connections closed because this node had no lease of their session'
+  sink.gauge('flockmq_inbox_feeds_watching', 'Local sessions fed by another node', sessions.watching)
+  sink.gauge('flockmq_inbox_feeds_watched', 'Remote sessions fed by this node', sessions.watched)
+  sink.counter('flockmq_inbox_pushed_total', 'Queue entries pushed to other nodes', sessions.pushed)
+  sink.counter('flockmq_inbox_malformed_total', 'Malformed queue feed messages received', sessions.malformed)
+  sink.gauge('flockmq_node_leases', 'Node leases that this node holds, one per inbox range', sessions.leasesHeld)
+  const closedHelp = 'Connections closed because this node had no lease on the range of their session'
   sink.counter('flockmq_node_lease_closed_total', closedHelp, sessions.leaseClosed)
-  sink.counter('flockmq_node_held_for_gone_total', 'Times that others held this node for gone', sessions.selfFenced)
-  sink.counter('flockmq_inbox_fences_total', 'Nodes held for gone, by ranges that this node led', sessions.fences)
-  const fencedHelp = 'Sessions detached because their node was held for gone'
+  sink.counter(
+    'flockmq_node_held_for_gone_total',
+    'Times that this node was fenced by other nodes',
+    sessions.selfFenced,
+  )
+  sink.counter('flockmq_inbox_fences_total', 'Nodes fenced by ranges that this node led', sessions.fences)
+  const fencedHelp = 'Sessions detached because their node was fenced'
   sink.counter('flockmq_inbox_fenced_sessions_total', fencedHelp, sessions.fencedSessions)
-  sink.gauge('flockmq_retain_topics', 'Retained messages, where their range is led', retained.topics)
-  sink.gauge('flockmq_retain_bytes', 'Their bytes', retained.bytes)
+  sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', retained.topics)
+  sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', retained.bytes)
 }

@@ -8,7 +8,7 @@ import type { Reader } from '../kv/range/coprocessor.ts'
 import { type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/offline/verify.ts'
 import { verifyRetain } from '../retain/index.ts'
 
-/** Reads everything that a node has stored, each service by its own rules, and that every subscription has its route. */
+/** Verifies all stored records with each service's verifier, and checks that every subscription has a route. */
 export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[] {
   const checkSubscription = routeCheck(engineReader(engine, 'dist'))
   return verifyStore(
@@ -23,7 +23,7 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
   )
 }
 
-/** A filter that was answered with SUBACK has a route of the session's incarnation and with its options. */
+/** Checks that an acknowledged subscription has a route with the session's incarnation and the same options. */
 function routeCheck(routes: Reader): SubscriptionCheck {
   return ({ tenant, inbox }, incarnation, { filter, options }, damage) => {
     const shared = parseSharedFilter(filter)
@@ -32,14 +32,15 @@ function routeCheck(routes: Reader): SubscriptionCheck {
       const { group, ordered } = shared
       const receiver: Receiver = { kind: 'group', group, ordered, member }
       const found = findRoute(routes, { tenant, filter: shared.filter, receiver, incarnation })
-      if (found === null) damage('The group of the subscription has no route')
+      if (found === null) damage('The shared subscription has no route')
       return
     }
     const found = findRoute(routes, { tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation })
     if (found === null) damage('The subscription has no route')
-    else if (found.incarnation !== incarnation) damage(`The route of the subscription is of ${found.incarnation}`)
+    else if (found.incarnation !== incarnation)
+      damage(`The route of the subscription belongs to session incarnation ${found.incarnation}`)
     else if (found.receiver.kind === 'inbox' && !isSame(found.receiver.options, options)) {
-      damage('The route of the subscription has other options')
+      damage('The route of the subscription has different options')
     }
   }
 }

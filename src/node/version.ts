@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs'
 
 /**
- * The version in our package.json, the nearest one above this file, wherever it was built to; and behind a `+` which build
- * of it this is, for those between two versions all have the name of the first.
+ * Returns the version from the nearest package.json above this file. The build id follows after a `+`, to distinguish
+ * builds between two releases.
  */
 export function version(): string {
   let folder = new URL('./', import.meta.url)

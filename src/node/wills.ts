@@ -10,27 +10,27 @@ import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRoutes } from './route-gc.ts'
 
-/** A will that is published so long after it was due counts as of then. */
+/** A will's timestamp is at most this long after it was due, however late it is published. */
 const LATE_MS = 1_000
 
-type WillJudge = Pick<AuthGate, 'mayPublishWill'>
+type WillAuthorizer = Pick<AuthGate, 'mayPublishWill'>
 
-/** What the inbox service asks of the node: wills to publish, routes of ended sessions to take back. */
+/** Implements the callbacks of the inbox service: publishes wills and removes the routes of ended sessions. */
 export class Wills implements WillPublisher {
   readonly #router: Router
   readonly #routes: SessionRoutes
   readonly #events: EventBus
-  readonly #auth: WillJudge | undefined
+  readonly #auth: WillAuthorizer | undefined
   readonly #hlc: HybridClock
   readonly #clock: Clock
-  /** Routes of ended sessions that are being taken back. */
+  /** Pending route removals of ended sessions. */
   readonly #removals = new UnderWay()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
   constructor(
     { router, routes, hlc, nodes }: { router: Router; routes: SessionRoutes; hlc: HybridClock; nodes: NodeRoutes },
-    { events, auth }: { events: EventBus; auth?: WillJudge },
+    { events, auth }: { events: EventBus; auth?: WillAuthorizer },
     clock: Clock,
   ) {
     this.nodeGone = (node, incarnation) => nodes.takeBack(node, incarnation)
@@ -47,8 +47,8 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // Its expiry runs from now on, not from the CONNECT that brought it [MQTT 5.0 3.1.3.2.4]. But where it comes late, since
-    // it is tried again, what its client has retained in the meantime stays.
+    // The message expiry starts now, not at CONNECT [MQTT 5.0 3.1.3.2.4]. The timestamp is capped so that a late retry
+    // does not overwrite a message that the client has retained since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {
@@ -57,13 +57,13 @@ export class Wills implements WillPublisher {
       const quota = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'
       const detail = { reason: failureWord(error), topic: will.topic, qos: will.qos, message: (error as Error).message }
       this.#events.report('will.failed', tenant, client, quota ? error.reasonCode : 0, detail)
-      if (quota) return // It would be so at each try.
+      if (quota) return // A retry would exceed the quota again.
       throw error
     }
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
   }
 
-  /** It was allowed at CONNECT, which may be long ago. */
+  /** Authorizes the will again, because permissions may have changed since CONNECT. */
   #isDenied({ tenant, inbox: clientId, user }: WillOwner, will: Message): boolean {
     if (user === null || this.#auth === undefined) return false
     if (this.#auth.mayPublishWill({ tenant, user, clientId }, will)) return false
@@ -82,15 +82,15 @@ export class Wills implements WillPublisher {
     await this.#routes.leave(group, key, incarnation)
   }
 
-  /** Resolves when the sessions that have ended left no route, or after `msMax`: nobody else takes these back. */
+  /** Resolves when the routes of ended sessions are removed, or after `msMax`. No other node would remove them. */
   settled(msMax: number): Promise<void> {
     return this.#removals.settled(this.#clock, msMax)
   }
 
   dropped(...[key, reason, count]: Parameters<WillPublisher['dropped']>): void {
-    // Whoever published it has told, with its topic.
+    // The publishing node has already reported this drop, with its topic.
     if (reason === 'full-newest') return
-    const word = reason === 'full-oldest' ? 'queue-full' : reason
-    this.#events.drop(word, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)
+    const dropReason = reason === 'full-oldest' ? 'queue-full' : reason
+    this.#events.drop(dropReason, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)
   }
 }

@@ -20,7 +20,7 @@ import { syncDirectory } from '../../base/io/sync-directory.js'
 import { folderError } from './errors.ts'
 import { acquireLock, type FolderLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
 
-/** The data folder, held by this process alone until `lock.release()`. */
+/** A data directory that this process has locked until `lock.release()`. */
 export interface DataFolder {
   path: string
   hostId: HostId
@@ -30,12 +30,15 @@ export interface DataFolder {
 export const FORMAT = 1
 export const LOG_FILE = 'flockmq.log'
 const FORMAT_FILE = 'flockmq.json'
-/** Names that do not make a folder foreign: what is there before the format file is, and what mount points hold. */
+/**
+ * Entries allowed in a directory without a format file: files that are created before it, and `lost+found` of a mount
+ * point.
+ */
 const NEUTRAL = new Set([KERNEL_LOCK_FILE, LOCK_FILE, LOG_FILE, `${LOG_FILE}.1`, `${FORMAT_FILE}.new`, 'lost+found'])
 
 /**
- * Opens the folder that the configuration names; makes it where it is missing. `flockmq.json` marks a folder as ours:
- * one that holds other things and not this file is refused, and nothing in it is touched.
+ * Opens and locks the data directory, creating it if needed. `flockmq.json` marks a directory as FlockMQ's. A directory
+ * with other content and without that file is rejected and left untouched.
  */
 export function openDataFolder(folder: string): DataFolder {
   const path = prepareDataFolder(folder)
@@ -49,24 +52,24 @@ export function openDataFolder(folder: string): DataFolder {
 }
 
 /**
- * The same for a folder that a node has used already: makes nothing. Root may look into the folder of another user; what it
- * wrote there is given to that user at the end, whose node could not read it otherwise.
+ * Opens and locks an existing data directory, for offline commands. If root runs the command, new files are handed to
+ * the directory's owner on release, because the node could not read them otherwise.
  */
 export function openUsedFolder(folder: string): DataFolder {
   const path = resolve(folder)
   if (!existsSync(join(path, FORMAT_FILE))) {
-    throw new BrokerError('NOT_FOUND', `"${path}" is no data folder: it holds no ${FORMAT_FILE}`)
+    throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no ${FORMAT_FILE}`)
   }
   const opened = openDataFolder(path)
   const { lock } = opened
   const release = () => {
-    if (process.getuid?.() === 0) giveToOwner(path)
+    if (process.getuid?.() === 0) restoreOwner(path)
     lock.release()
   }
   return { ...opened, lock: { ...lock, release } }
 }
 
-function giveToOwner(path: string): void {
+function restoreOwner(path: string): void {
   const { uid, gid } = statSync(path)
   if (uid === 0) return
   for (const name of readdirSync(path, { recursive: true, encoding: 'utf8' })) {
@@ -75,12 +78,14 @@ function giveToOwner(path: string): void {
   }
 }
 
-/** Makes the folder and checks whose it is, without taking it. Gives its absolute path. */
+/**
+ * Creates the data directory if needed and checks that it is FlockMQ's, without locking it. Returns its absolute path.
+ */
 export function prepareDataFolder(folder: string): string {
   const path = resolve(folder)
   let names: string[]
   try {
-    makeFolder(path)
+    makeDirectory(path)
     names = readdirSync(path)
   } catch (error) {
     throw folderError(path, error)
@@ -89,18 +94,21 @@ export function prepareDataFolder(folder: string): string {
   if (foreign.length > 0 && !foreign.includes(FORMAT_FILE)) {
     throw new BrokerError(
       'STORAGE_FAILED',
-      `Cannot use the data folder "${path}": it holds other things (${foreign.slice(0, 3).join(', ')}` +
-        `${foreign.length > 3 ? ', ...' : ''}) and no ${FORMAT_FILE}; name an empty or a new folder`,
+      `Cannot use the data directory "${path}": it contains other files (${foreign.slice(0, 3).join(', ')}` +
+        `${foreign.length > 3 ? ', ...' : ''}) and no ${FORMAT_FILE}; choose an empty or new directory`,
     )
   }
   readFormat(path)
   return path
 }
 
-/** Not `recursive` of Node, which never returns where a file system refuses with ENOENT, as /proc does. */
-function makeFolder(path: string): void {
+/**
+ * Creates a directory and its parents. Node's `recursive` option loops forever if the file system fails with ENOENT, as
+ * /proc does.
+ */
+function makeDirectory(path: string): void {
   if (existsSync(path)) return
-  if (dirname(path) !== path) makeFolder(dirname(path))
+  if (dirname(path) !== path) makeDirectory(dirname(path))
   try {
     mkdirSync(path, { mode: 0o700 })
   } catch (error) {
@@ -108,7 +116,7 @@ function makeFolder(path: string): void {
   }
 }
 
-/** The host id in the format file; null where there is no such file yet. */
+/** Reads the node id from the format file. Returns null if the file does not exist yet. */
 function readFormat(path: string): HostId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
@@ -122,24 +130,27 @@ function readFormat(path: string): HostId | null {
   try {
     content = JSON.parse(text)
   } catch {
-    // Answered below: no JSON is as bad as JSON of another kind.
+    // Invalid JSON is reported below, like any other unexpected content.
   }
   if (typeof content?.format === 'number' && content.format > FORMAT) {
     throw new BrokerError(
       'STORAGE_FAILED',
-      `Cannot use the data folder "${path}": its format ${content.format} is newer than ${FORMAT}, which this version knows; use a newer flockmq`,
+      `Cannot use the data directory "${path}": its format ${content.format} is newer than ${FORMAT}, which this version supports; upgrade flockmq`,
     )
   }
   if (content?.format !== FORMAT || typeof content.hostId !== 'string' || content.hostId === '') {
     throw new BrokerError(
       'STORAGE_FAILED',
-      `Cannot use the data folder "${path}": its ${FORMAT_FILE} is damaged or not ours; restore it or name another folder`,
+      `Cannot use the data directory "${path}": its ${FORMAT_FILE} is damaged or not from FlockMQ; restore it or choose another directory`,
     )
   }
   return content.hostId as HostId
 }
 
-/** Written beside and renamed, so that a crash leaves either no file or a whole one. */
+/**
+ * Creates the format file with a new node id. It is written to a temporary file and renamed, so that a crash cannot
+ * leave it partial.
+ */
 function writeFormat(path: string): HostId {
   const hostId = randomUUID() as string as HostId
   const content = { format: FORMAT, hostId, createdAt: new Date().toISOString() }

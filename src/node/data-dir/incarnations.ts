@@ -7,8 +7,8 @@ import { folderError } from './errors.ts'
 const FILE = 'incarnation'
 
 /**
- * Numbers the lives of this node: its process begins one, and begins another where the others held it for gone. On the disk
- * before it is used, so that no number comes twice.
+ * Issues this node's lease incarnations. A new one starts with each process, and whenever other nodes have fenced this
+ * one. Each number is persisted before it is used, so that none is issued twice.
  */
 export class StoredIncarnations {
   readonly #file: string

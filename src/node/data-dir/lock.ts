@@ -18,19 +18,19 @@ import { folderError } from './errors.ts'
 import { isLocked, tryLock } from './file-lock.ts'
 import { pidNamespace, processMark } from './process-start-time.ts'
 
-/** The process that holds a data folder, as its pid file tells. */
+/** The process that holds a data directory, as recorded in the pid file. */
 export interface Holder {
   pid: number
-  /** When that process started: the same pid with another mark is another process. */
+  /** Start time of the process. It distinguishes processes that reuse a pid. */
   mark: string
-  /** Where its HTTP side answers; empty until it does. */
+  /** URL of its HTTP API. Empty until the API is listening. */
   api: string
   /** Its PID namespace. Absent if it holds no kernel lock: an older release, or a platform without file locks. */
   namespace?: string
 }
 
 export interface FolderLock {
-  /** Writes where the HTTP side answers into the pid file, for `flockmq status`. */
+  /** Writes the API URL to the pid file, where commands such as `flockmq status` find it. */
   publish(api: string): void
   /** False if the platform or the file system has no file locks, so that only the pid file protects the directory. */
   readonly heldByKernel: boolean
@@ -162,7 +162,7 @@ function inUse(folder: string): BrokerError {
       : 'a process in another container or on another machine'
   return new BrokerError(
     'CONFLICT',
-    `Cannot use the data folder "${folder}": ${who} runs on it; stop that one, or name another with --data`,
+    `Cannot use the data directory "${folder}": it is in use by ${who}; stop that process, or choose another directory with --data`,
   )
 }
 
@@ -174,7 +174,7 @@ function replaceStale(folder: string, own: Holder): void {
     if (other && !isAlive(other)) unlinkSync(join(folder, TAKEOVER_FILE))
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data folder "${folder}": another flockmq is starting on it; try again`,
+      `Cannot use the data directory "${folder}": another flockmq is starting on it; try again`,
     )
   }
   try {
@@ -188,14 +188,14 @@ function replaceStale(folder: string, own: Holder): void {
 
 function refuseIfHeld(folder: string, own: Holder): void {
   const holder = readFile(folder, LOCK_FILE)
-  // It held the kernel lock that this process holds now.
+  // The recorded holder used the kernel lock, which this process now holds, so that holder has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(folder)
   const age = holder === null ? ageMs(join(folder, LOCK_FILE)) : Number.POSITIVE_INFINITY
   if (age < YOUNG_MS) {
     throw new BrokerError(
       'CONFLICT',
-      `Cannot use the data folder "${folder}": another flockmq is starting on it; try again`,
+      `Cannot use the data directory "${folder}": another flockmq is starting on it; try again`,
     )
   }
 }
@@ -215,7 +215,7 @@ function createExclusive(folder: string, name: string, holder: Holder): boolean 
   }
 }
 
-/** Pid first and alone on its line, as everybody expects of a pid file. */
+/** Formats the pid file. The pid is alone on the first line, as other tools expect. */
 function format(holder: Holder): string {
   return `${holder.pid}\n${holder.mark}\n${holder.api}\n${holder.namespace ?? ''}\n`
 }

@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process'
 import { readFileSync, readlinkSync } from 'node:fs'
 
 /**
- * When a process started, as text that two processes with the same pid never share; null where no such process runs.
- * On Linux the boot's id and the ticks since boot from /proc, elsewhere what `ps` says.
+ * Returns a process's start time as text that distinguishes processes with the same pid, or null if the process is not
+ * running. On Linux it is the boot id and the ticks since boot from /proc; elsewhere it comes from `ps`.
  */
 export function processMark(pid: number): string | null {
   return process.platform === 'linux' ? linuxMark(pid) : otherMark(pid)
@@ -21,7 +21,8 @@ export function pidNamespace(): string {
 function linuxMark(pid: number): string | null {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    // The name in parentheses may hold anything. After it: state is field 3, the start time field 22 (proc(5)).
+    // The command name in parentheses may contain any character. The state is field 3 and the start time is field 22
+    // (proc(5)).
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
     if (fields[0] === 'Z' || fields[0] === 'X') return null
     return `${readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()} ${fields[19]}`

@@ -11,23 +11,23 @@ const member: Schema = {
     state: { enum: ['alive', 'suspect', 'dead', 'left'] },
     stopped: { type: 'boolean', description: 'the node was stopped cleanly and has not failed; its state is `dead`' },
     since: { type: 'string', format: 'date-time' },
-    version: { type: 'string', description: 'of the program; behind a +, which build of it' },
+    version: { type: 'string', description: 'program version; the build id follows a +' },
     zone: { type: ['string', 'null'] },
     roles: { type: 'array', items: { type: 'string' } },
-    self: { type: 'boolean', description: 'the node that answers' },
+    self: { type: 'boolean', description: 'true for the responding node' },
   },
 }
 
-/** What operators see of nodes and their services, over HTTP. `status`: of this node. */
+/** API routes for members and services. `status` returns the status of this node. */
 export function clusterRoutes({ roster, registry, control }: ClusterNode, status: () => object): ApiRoute[] {
-  const place = { method: 'GET', role: 'read', tag: 'cluster' } as const
+  const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {
-      ...{ ...place, path: '/status', summary: 'Tells of the node that is asked: listeners, cluster, health.' },
+      ...{ ...common, path: '/status', summary: 'Show the listeners, cluster and health of the responding node.' },
       answer: status,
     },
     {
-      ...{ ...place, path: '/members', summary: 'Lists the nodes of the cluster, as the one that is asked sees them.' },
+      ...{ ...common, path: '/members', summary: 'List the cluster members as the responding node sees them.' },
       result: {
         type: 'object',
         properties: { cluster: { type: 'object' }, members: { type: 'array', items: member } },
@@ -35,7 +35,7 @@ export function clusterRoutes({ roster, registry, control }: ClusterNode, status
       answer: () => roster.list(),
     },
     {
-      ...{ ...place, path: '/members/:id', summary: 'Tells of one node, with the status that it gives of itself.' },
+      ...{ ...common, path: '/members/:id', summary: 'Show one member and the status that it reports.' },
       answer: async ({ params }) => {
         const found = roster.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
@@ -43,7 +43,7 @@ export function clusterRoutes({ roster, registry, control }: ClusterNode, status
       },
     },
     {
-      ...{ ...place, path: '/services', summary: 'Lists the instances of each service.' },
+      ...{ ...common, path: '/services', summary: 'List the instances of each service.' },
       answer: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }

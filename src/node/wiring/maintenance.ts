@@ -16,14 +16,14 @@ export interface UpkeepParts {
   config: Config
   cluster: ClusterNode
   ranges: RangeNode
-  /** Null: this node serves no clients. */
+  /** Null if this node has no mqtt role. */
   mqtt: MqttServer | null
   plugins: Plugins
   placesFor(node: HostId): Promise<MoveOrder['to'] | null>
   log: LeveledLogger
 }
 
-/** What operators do to nodes that stay: this one's part in it, and the routes. */
+/** Wires draining and log level changes for this node, and returns their API routes. */
 export function openUpkeep({ config, cluster, ranges, mqtt, plugins, placesFor, log }: UpkeepParts): ApiRoute[] {
   const { control } = cluster
   const members = () => cluster.roster.list().members

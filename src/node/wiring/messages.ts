@@ -16,14 +16,14 @@ export interface MessagesParts {
   settings: SettingsSource
   events: EventBus
   clock: Clock
-  /** Largest packet that this node takes from a client. */
+  /** Maximum size of a packet from a client. */
   packetBytesMax: number
-  /** Of this node. */
+  /** `node.roles` of this node. */
   roles: readonly string[]
   cluster: RelayParts
 }
 
-/** Messages for those who are no clients: published, shown and cleared over HTTP, on any node. */
+/** API routes that publish and stream messages and manage retained messages. They work on a node with any roles. */
 export function messageRoutes({
   services,
   settings,

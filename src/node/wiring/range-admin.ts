@@ -15,11 +15,11 @@ import type { RangeNode } from '../range-node.ts'
 export interface DeskOptions {
   clock: Clock
   log: Logger
-  /** This node is no part of the cluster any more: it stops for ever. */
+  /** Called when this node has been decommissioned. It then stops permanently. */
   depart(): void
 }
 
-/** The operator's side of the ranges, on one node. */
+/** Wires the admin services for ranges, balancers, decommissioning and feature gates. */
 export function openDesk(cluster: ClusterNode, ranges: RangeNode, { clock, log, depart }: DeskOptions): Desk {
   const members = () => cluster.roster.list().members
   const names = new Names(members)

@@ -9,7 +9,7 @@ import type { ClusterNode } from '../cluster-node.ts'
 
 export interface RebalanceParts {
   cluster: ClusterNode
-  /** Null: this node serves no clients, and asks those that do. */
+  /** Null if this node has no mqtt role. It then only coordinates the nodes that do. */
   mqtt: MqttServer | null
   health(): Health
   settings: RebalanceSettings
@@ -17,7 +17,7 @@ export interface RebalanceParts {
   log: Logger
 }
 
-/** This node's part in evening out connections: asked over HTTP and by other nodes, or by itself. */
+/** Starts connection rebalancing on this node. It is triggered by the API, by other nodes, or automatically. */
 export function startRebalance(
   parts: RebalanceParts,
 ): Pick<Rebalance, 'placesFor'> & { routes: ApiRoute[]; stop(): void } {

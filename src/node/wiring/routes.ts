@@ -19,13 +19,13 @@ export interface RouteParts {
   desk: Desk
   services: Services
   plugins: Plugins
-  /** Null: this node serves no clients. */
+  /** Null if this node has no mqtt role. */
   mqtt: MqttServer | null
   clock: Clock
   log: Logger
 }
 
-/** What this node answers below `/api/v1`, area by area. */
+/** Builds the `/api/v1` routes for ranges, messages, tenants and sessions. */
 export function nodeRoutes(parts: RouteParts): ApiRoute[] {
   const { config, cluster, ranges, desk, services, plugins, mqtt, clock, log } = parts
   const { settings, events, quotas } = plugins

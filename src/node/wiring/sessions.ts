@@ -23,10 +23,10 @@ import type { Services } from '../services.ts'
 
 export interface SessionParts {
   cluster: ClusterNode
-  /** Null: this node serves no clients, and asks those that do. */
+  /** Null if this node has no mqtt role. It then only queries the nodes that do. */
   mqtt: MqttServer | null
   services: Services
-  /** What leaders told of ranges. */
+  /** The ranges as their leaders last reported them. */
   heard(): readonly HeardRange[]
   /** `node.roles` of this node. */
   roles: readonly string[]
@@ -35,7 +35,7 @@ export interface SessionParts {
   clock: Clock
 }
 
-/** The operator's side of clients, on one node. */
+/** Wires the admin services for sessions, subscriptions and traces, and returns their API routes. */
 export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { cluster, mqtt, services, heard, roles, settings, events, clock } = parts
   const { control, roster } = cluster

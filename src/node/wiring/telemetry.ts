@@ -20,13 +20,13 @@ export interface MetricsParts {
   services: Services
   events: EventBus
   health(): Health
-  /** What /metrics shows. */
+  /** The metric sources of /metrics. */
   sources: readonly MetricSource[]
   clock: Clock
   log: Logger
 }
 
-/** Tells this node's figures to those who do not ask for them; gives those of the node as a whole. */
+/** Starts publishing to `$SYS` and InfluxDB. Returns the source of the node-level metrics. */
 export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void } {
   const { config, version, cluster, services, clock, log } = parts
   const { router, hlc, traffic } = services.parts
@@ -60,7 +60,7 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   const { config, clock, log } = parts
   const { url, ...options } = config.metrics.influx
   if (url === null) return null
-  // Of its own: it tells of the time since it was read last.
+  // InfluxDB needs its own monitor, because each read covers the time since the previous read.
   const delay = new EventLoopDelay()
   delay.start()
   const reader = new MetricReader([delay, own, ...parts.sources], log)
@@ -83,7 +83,7 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
 }
 
 function collectNode(sink: MetricSink, version: string, { ready, degraded }: Health): void {
-  sink.gauge('flockmq_node_info', '1, with the version that runs.', 1, { version })
-  sink.gauge('flockmq_node_ready', '1 while this node is ready, as /readyz says.', ready ? 1 : 0)
-  sink.gauge('flockmq_node_degraded', '1 while this node is ready but impaired, as /readyz says.', degraded ? 1 : 0)
+  sink.gauge('flockmq_node_info', 'Always 1. The label holds the running version.', 1, { version })
+  sink.gauge('flockmq_node_ready', '1 while /readyz reports this node as ready.', ready ? 1 : 0)
+  sink.gauge('flockmq_node_degraded', '1 while /readyz reports this node as ready but degraded.', degraded ? 1 : 0)
 }

@@ -22,7 +22,7 @@ export interface TenantParts {
   log: Logger
 }
 
-/** The operator's side of tenants, on one node. */
+/** Wires the admin services for tenant settings and quotas, and returns their API routes. */
 export function tenantRoutes({ ranges, settings, quotas, retain, cluster, limits, log }: TenantParts): ApiRoute[] {
   const { metaRanges: meta, meta: observer } = ranges
   const { control, roster } = cluster

@@ -13,12 +13,12 @@ import type { RangeNode } from '../range-node.ts'
 export interface TrafficParts {
   cluster: ClusterNode
   ranges: RangeNode
-  /** The user's own. */
+  /** The configured balancer plugin. */
   plugin: BalancerPlugin
   log: Logger
 }
 
-/** Traffic rules on one node: `balancer` applies them to clients that connect. */
+/** Wires the traffic rules. The returned `balancer` applies them to connecting clients. */
 export function openTraffic({ cluster, ranges, plugin, log }: TrafficParts): {
   balancer: BalancerPlugin
   routes: ApiRoute[]
