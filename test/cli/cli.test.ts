@@ -43,7 +43,7 @@ async function startNode(data: string, ...args: string[]): Promise<CliProcess> {
 }
 
 describe('start, status, stop', () => {
-  test('a node starts, answers, and stops at once when told to', async () => {
+  test('a node starts, reports its status, and stops on request', async () => {
     const data = newPath()
     const node = await startNode(data)
     const [, api] = await node.waitFor(/^listening {2}api \(http\) (http:\S+)$/m)
@@ -63,10 +63,10 @@ describe('start, status, stop', () => {
     expect(readdirSync(data)).toContain('flockmq.json')
   })
 
-  test('a node that comes before its seed says so, and later that it is ready', async () => {
+  test('a node that starts before its seed reports that it is waiting, and later that it is ready', async () => {
     const [port] = await freePorts(1)
     const late = await spawnCli(['start', '--data', newPath(), ...ANY_PORTS, '--seed', `127.0.0.1:${port}`])
-    await late.waitFor(/^not ready {2}Waits for a member of cluster /m)
+    await late.waitFor(/^not ready {2}Waiting for a member of cluster /m)
     await startNode(newPath(), '--set', `cluster.port=${port}`)
     await late.waitFor(/^ready .*\n/m)
   })
@@ -79,15 +79,15 @@ describe('start, status, stop', () => {
     expect(existsSync(join(data, 'flockmq.pid'))).toBe(false)
   })
 
-  test('SIGHUP stops a node whose terminal was closed, and no other', async () => {
+  test('SIGHUP is ignored by a node without a terminal', async () => {
     const node = await startNode(newPath())
     node.kill('SIGHUP')
-    await node.waitFor(/Ignored: settings change.* signal=SIGHUP/)
+    await node.waitFor(/SIGHUP ignored: .* signal=SIGHUP/)
     const [, api] = /^listening {2}api \(http\) (http:\S+)$/m.exec(node.stdout)!
     expect((await fetch(`${api}/readyz`)).status).toBe(200)
   })
 
-  test.each(['pretty', 'json'])('a log (%s) that nobody reads any more stops nothing', async (format) => {
+  test.each(['pretty', 'json'])('a closed log pipe (%s) does not stop the node', async (format) => {
     const node = await spawnCli(['start', '--data', newPath(), ...ANY_PORTS, '--set', `log.format=${format}`])
     await node.waitFor(/^ready|"Ready"/m)
     const [api] = /http:\/\/[\d.:]+/.exec(node.stdout)!
@@ -98,7 +98,7 @@ describe('start, status, stop', () => {
     }
   })
 
-  test.runIf(existsSync('/dev/full'))('nor does a log on a full disk', async () => {
+  test.runIf(existsSync('/dev/full'))('a log on a full disk does not stop the node', async () => {
     const data = newPath()
     const prefix = ['sh', '-c', 'exec "$0" "$@" > /dev/full']
     const node = await spawnCli(['start', '--data', data, ...ANY_PORTS], { prefix })
@@ -107,7 +107,7 @@ describe('start, status, stop', () => {
     expect((await node.finished).code).toBe(0)
   })
 
-  test('after kill -9 the folder serves the next start', async () => {
+  test('a node restarts on its data directory after kill -9', async () => {
     const data = newPath()
     const first = await startNode(data)
     first.kill('SIGKILL')
@@ -118,12 +118,14 @@ describe('start, status, stop', () => {
     expect((await runCli(['status', '--data', data])).stdout).toContain(`pid ${second.child.pid}`)
   })
 
-  test('without a node stop and status say so', async () => {
+  test('stop, status and members report that no node is running', async () => {
     const data = newPath()
     for (const command of ['stop', 'status', 'members']) {
       const { code, stdout, stderr } = await runCli([command, '--data', data])
       expect({ code, stdout }).toEqual({ code: 3, stdout: '' })
-      expect(stderr).toBe(`flockmq: No flockmq runs on the data folder "${data}": name its own with --data or -c\n`)
+      expect(stderr).toBe(
+        `flockmq: No node is running on the data directory "${data}": select the node with --data or -c\n`,
+      )
     }
     expect(existsSync(data)).toBe(false)
   })
@@ -139,7 +141,7 @@ describe('start, status, stop', () => {
     expect(lines.some(({ msg, name }) => msg === 'Listening' && name === 'api')).toBe(true)
   })
 
-  test('a token keeps the details for those who have it', async () => {
+  test('status details require the API token if one is set', async () => {
     const data = newPath()
     await startNode(data, '--set', 'api.token=hush')
     const without = JSON.parse((await runCli(['status', '--data', data, '--json'])).stdout)
@@ -150,12 +152,14 @@ describe('start, status, stop', () => {
     expect(known.details.hostId).toBeTruthy()
     const refused = await runCli(['members', '--data', data])
     expect(refused).toMatchObject({ code: 1, stdout: '' })
-    expect(refused.stderr).toMatch(/^flockmq: Cannot ask process \d+ .*it asks for a token; give the api\.token/)
+    expect(refused.stderr).toMatch(
+      /^flockmq: Cannot list the members: request to process \d+ .*an API token is required; use the api\.token/,
+    )
     expect((await runCli(['members', '--data', data, '--set', 'api.token=hush'])).code).toBe(0)
   })
 })
 
-describe('what goes wrong while it runs', () => {
+describe('failures at run time', () => {
   const neverCloses = `
     import http from 'node:http'
     http.Server.prototype.close = function () { return this }`
@@ -166,32 +170,32 @@ describe('what goes wrong while it runs', () => {
     return node
   }
 
-  test('a stop that takes too long ends anyway', async () => {
+  test('the process exits when a shutdown times out', async () => {
     const data = newPath()
     const node = await startHanging(data, '--set', 'node.stopSecondsMax=1')
     node.kill('SIGTERM')
     const { code, stdout } = await node.finished
     expect(code).toBe(1)
-    expect(stdout).toContain('longer than node.stopSecondsMax')
+    expect(stdout).toContain('Shutdown timed out (node.stopSecondsMax)')
     expect(existsSync(join(data, 'flockmq.pid'))).toBe(false)
   })
 
-  test('stop tells when the node does not end; a second signal ends it at once', async () => {
+  test('stop reports a node that does not exit, and a second signal exits immediately', async () => {
     const data = newPath()
     const node = await startHanging(data, '--set', 'node.stopSecondsMax=600')
     const stop = await runCli(['stop', '--data', data, '--timeout', '1'])
     expect(stop).toEqual({
       code: 1,
       stdout: '',
-      stderr: `flockmq: Process ${node.child.pid} still runs after 1 seconds\n`,
+      stderr: `flockmq: Process ${node.child.pid} is still running after 1 seconds\n`,
     })
     node.kill('SIGINT')
     expect((await node.finished).code).toBe(1)
-    expect(node.stdout).toContain('Second signal')
+    expect(node.stdout).toContain('Second stop signal')
     expect(existsSync(join(data, 'flockmq.pid'))).toBe(false)
   })
 
-  test('a signal while it starts is heard', async () => {
+  test('a signal during start-up stops the node', async () => {
     const preload = `
       import net from 'node:net'
       const listen = net.Server.prototype.listen
@@ -210,7 +214,7 @@ describe('what goes wrong while it runs', () => {
     expect(stdout).toContain('Stopped')
   })
 
-  test('an error that nobody caught is logged and ends the process', async () => {
+  test('an uncaught error is logged and exits the process', async () => {
     const data = newPath()
     const preload = "process.on('SIGUSR2', () => { throw new Error('a planted mistake') })"
     const node = await spawnCli(['start', '--data', data, ...ANY_PORTS], { preload })
@@ -218,9 +222,7 @@ describe('what goes wrong while it runs', () => {
     node.kill('SIGUSR2')
     const { code, stdout } = await node.finished
     expect(code).toBe(1)
-    expect(stdout).toMatch(
-      /ERROR The process ends: an error that nobody expected error="a planted mistake"\nError: a planted mistake\n\s+at /,
-    )
+    expect(stdout).toMatch(/ERROR Uncaught error: exiting error="a planted mistake"\nError: a planted mistake\n\s+at /)
     expect(existsSync(join(data, 'flockmq.pid'))).toBe(false)
   })
 })
@@ -237,7 +239,7 @@ describe('--daemon', () => {
       const again = await runCli(['start', '--daemon', '--data', data, ...ANY_PORTS])
       expect(again).toMatchObject({ code: 1, stdout: '' })
       expect(again.stderr).toBe(
-        `flockmq: Cannot use the data folder "${data}": process ${pid} runs on it; stop that one, or name another with --data\n`,
+        `flockmq: Cannot use the data directory "${data}": it is in use by process ${pid}; stop that process, or choose another directory with --data\n`,
       )
     } finally {
       expect((await runCli(['stop', '--data', data])).stdout).toBe(`stopped ${pid}\n`)
@@ -245,7 +247,7 @@ describe('--daemon', () => {
     expect(readFileSync(join(data, 'flockmq.log'), 'utf8')).toMatch(/^ready /m)
   })
 
-  test('tells on this terminal why the node in the background could not start', async () => {
+  test('prints why the background node failed to start', async () => {
     const blocker = createServer().listen(0, '127.0.0.1')
     await new Promise((resolve) => blocker.once('listening', resolve))
     const { port } = blocker.address() as { port: number }
@@ -268,15 +270,15 @@ describe('--daemon', () => {
   })
 })
 
-describe('what is wrong is one clear line, and nothing is harmed', () => {
-  test('a second process on the same folder', async () => {
+describe('start-up errors print one line and change nothing', () => {
+  test('a second process on the same data directory', async () => {
     const data = newPath()
     const node = await startNode(data)
     const second = await runCli(['start', '--data', data, ...ANY_PORTS])
     expect(second).toEqual({
       code: 1,
       stdout: '',
-      stderr: `flockmq: Cannot use the data folder "${data}": process ${node.child.pid} runs on it; stop that one, or name another with --data\n`,
+      stderr: `flockmq: Cannot use the data directory "${data}": it is in use by process ${node.child.pid}; stop that process, or choose another directory with --data\n`,
     })
     expect((await runCli(['status', '--data', data])).code).toBe(0)
   })
@@ -297,7 +299,7 @@ describe('what is wrong is one clear line, and nothing is harmed', () => {
   })
 
   test.each(['api.port', 'cluster.port', 'rpc.port', 'mqtt.listeners.tcp.port', 'mqtt.listeners.ws.port'])(
-    'a taken port: %s',
+    'a port in use: %s',
     async (key) => {
       const blocker = createServer().listen(0, '127.0.0.1')
       await new Promise((resolve) => blocker.once('listening', resolve))
@@ -313,27 +315,27 @@ describe('what is wrong is one clear line, and nothing is harmed', () => {
     },
   )
 
-  test('certificates of nodes that cannot be read', async () => {
+  test('unreadable RPC certificates', async () => {
     const set = ['cert', 'key', 'ca'].flatMap((name) => ['--set', `rpc.tls.${name}=/nowhere/${name}.pem`])
     const { code, stderr } = await runCli(['start', '--data', newPath(), ...ANY_PORTS, ...set])
     expect(stderr).toMatch(/^flockmq: rpc\.tls\.cert: cannot read "\/nowhere\/cert\.pem": ENOENT[^\n]*\n$/)
     expect(code).toBe(1)
   })
 
-  test('a foreign folder', async () => {
+  test('a directory with foreign content', async () => {
     const data = newPath()
     mkdirSync(data)
     writeFileSync(join(data, 'photo.jpg'), 'x')
     const { code, stderr } = await runCli(['start', '--data', data, ...ANY_PORTS])
     expect(code).toBe(1)
     expect(stderr).toBe(
-      `flockmq: Cannot use the data folder "${data}": it holds other things (photo.jpg) and no flockmq.json; name an empty or a new folder\n`,
+      `flockmq: Cannot use the data directory "${data}": it contains other files (photo.jpg) and no flockmq.json; choose an empty or new directory\n`,
     )
     expect(readdirSync(data)).toEqual(['photo.jpg'])
   })
 
-  // Nothing is unwritable for root, but the kernel's own file systems hold no folders of anybody.
-  test('an unwritable folder', async () => {
+  // Root can write everywhere, except in the kernel's own file systems.
+  test('an unwritable directory', async () => {
     const readOnly = newPath()
     mkdirSync(readOnly, { mode: 0o555 })
     const folders = process.getuid?.() === 0 ? ['/sys/flockmq', '/proc/flockmq'] : [readOnly, join(readOnly, 'data')]
@@ -341,12 +343,12 @@ describe('what is wrong is one clear line, and nothing is harmed', () => {
       const { code, stderr } = await runCli(['start', '--data', data, ...ANY_PORTS])
       expect(code).toBe(1)
       expect(stderr).toMatch(
-        /^flockmq: Cannot use the data folder "[^"]+": (this user may not write there|the file system is read-only|it cannot be made there)\n$/,
+        /^flockmq: Cannot use the data directory "[^"]+": (permission denied|the file system is read-only|it cannot be created there)\n$/,
       )
     }
   })
 
-  test('mistakes in the configuration, all at once', async () => {
+  test('all configuration errors are reported together', async () => {
     const data = newPath()
     const file = join(root, 'wrong.yml')
     writeFileSync(file, 'api:\n  prot: 1\nlog:\n  level: loud\n')
@@ -409,17 +411,17 @@ describe('config and help', () => {
     expect(await runCli(['config', 'check', '-c', 'conf/standalone.yml'])).toMatchObject({ code: 0 })
   })
 
-  test('the reader of a pipe may be slower than the command, and gets everything', async () => {
+  test('output is not truncated when the reader of a pipe is slow', async () => {
     const schema = await runCli(['config', 'schema'], { prefix: ['sh', '-c', '"$0" "$@" | { sleep 1; cat; }'] })
     expect(schema.stdout.length).toBeGreaterThan(64 * 1024)
     expect(JSON.parse(schema.stdout).properties.api).toBeTruthy()
   })
 
-  test('--version tells which build of it this is', async () => {
+  test('--version includes the build id', async () => {
     expect(await runCli(['--version'])).toEqual({ code: 0, stdout: `${builtVersion()}\n`, stderr: '' })
   })
 
-  test('every command says what it does, with examples', async () => {
+  test('the help of every command has examples', async () => {
     const pathsBelow = (command: Command, path: string[]): string[][] => {
       return [path, ...command.commands.flatMap((each) => pathsBelow(each, [...path, each.name()]))]
     }
@@ -471,7 +473,7 @@ describe('passwd', () => {
 
   // `script` gives the command a terminal.
   const script = spawnSync('script', ['--version']).status === 0
-  test.skipIf(!script)('asks on a terminal, twice, and shows nothing of it', async () => {
+  test.skipIf(!script)('prompts twice on a terminal without echoing the password', async () => {
     const file = newPath()
     const command = `${process.execPath} ${await builtMain()} passwd ${file} carol`
     const terminal = new CliProcess(spawn('script', ['-qec', command, '/dev/null']))
@@ -486,7 +488,7 @@ describe('passwd', () => {
     expect(await verifyPassword(parseStoredPassword(password)!, Buffer.from('topsecret'))).toBe(true)
   })
 
-  test('a file that is none of users stays as it is', async () => {
+  test('an invalid users file is left unchanged', async () => {
     const file = newPath()
     writeFileSync(file, 'users: 5\n')
     const { code, stderr } = await runCli(['passwd', file, 'alice', '--stdin'], { input: 'x' })
@@ -495,7 +497,7 @@ describe('passwd', () => {
     expect(readFileSync(file, 'utf8')).toBe('users: 5\n')
   })
 
-  test('what it refuses leaves the file alone', async () => {
+  test('rejected commands do not create the file', async () => {
     const file = newPath()
     const stdin = { input: 'x\n' }
     const refused = await Promise.all([
@@ -507,9 +509,9 @@ describe('passwd', () => {
     ])
     expect(refused.map(({ code, stdout, stderr }) => `${code} ${stdout}${stderr}`)).toEqual([
       `1 flockmq: There is no user "default/alice" in "${file}"\n`,
-      '2 flockmq: The tenant "x/y" is not allowed: 1 to 64 letters, digits and _ . : @ -\n',
+      '2 flockmq: Invalid tenant name "x/y": use 1 to 64 letters, digits and _ . : @ -\n',
       '2 flockmq: An empty password is not allowed: nothing was changed\n',
-      '2 flockmq: There is no terminal to ask for a password: use --stdin\n',
+      '2 flockmq: Cannot prompt for a password without a terminal: use --stdin with passwd, or --password-file\n',
       expect.stringMatching(/^1 flockmq: Cannot change "\/nowhere\/x": ENOENT[^\n]*\n$/),
     ])
     expect(existsSync(file)).toBe(false)

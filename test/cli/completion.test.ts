@@ -8,21 +8,21 @@ const script = completionScript(
   'bash',
 )
 
-/** What bash offers for the last of these words. */
+/** Returns the completions that bash offers for the last word. */
 function offered(...words: string[]): string[] {
-  const ask = `COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _flockmq; printf '%s\\n' "\${COMPREPLY[@]}"`
-  const out = execFileSync('bash', ['--norc', '-c', `${script}\n${ask}`, 'bash', 'flockmq', ...words], {
+  const complete = `COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _flockmq; printf '%s\\n' "\${COMPREPLY[@]}"`
+  const out = execFileSync('bash', ['--norc', '-c', `${script}\n${complete}`, 'bash', 'flockmq', ...words], {
     encoding: 'utf8',
   })
   return out.split('\n').filter(Boolean)
 }
 
-test('bash completes commands, those below them, options and their choices', () => {
+test('bash completes commands, subcommands, options and their choices', () => {
   expect(offered('sta')).toEqual(['start', 'status'])
   expect(offered('ranges', '--json', 'spl')).toEqual(['split'])
   expect(offered('ranges', 'split', '--m')).toEqual(['--middle'])
   expect(offered('completion', '')).toEqual(['bash', 'zsh', 'fish', '--help'])
-  // Names of files are the shell's own.
+  // File names are left to the shell.
   expect(offered('start', '--config', '')).toEqual([])
 })
 

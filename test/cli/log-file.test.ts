@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { turnLogFile } from '../../src/cli/log-file.ts'
 import { LOG_FILE, openDataFolder } from '../../src/node/data-dir/data-dir.ts'
 
-test('a log that is full begins anew under whoever writes to it, and one before it is kept', async () => {
+test('a full log is rotated without interrupting its writer, and one previous file is kept', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-'))
   const path = join(folder, LOG_FILE)
   const output = openSync(path, 'a')
@@ -24,6 +24,6 @@ test('a log that is full begins anew under whoever writes to it, and one before 
   expect(logs()).toEqual(['', 'one\ntwo\n'])
   writeSync(output, 'three\n')
   expect(logs()).toEqual(['three\n', 'one\ntwo\n'])
-  // Both are ours: a node that never got further begins there.
+  // Neither log file makes the directory count as foreign, so a node that failed early can start there.
   openDataFolder(folder).lock.release()
 })

@@ -12,15 +12,15 @@ export interface RunOptions {
   env?: Record<string, string>
   cwd?: string
   input?: string
-  /** JavaScript that runs in the process before the command line. */
+  /** JavaScript that is preloaded into the process. */
   preload?: string
-  /** Another build's command line. */
+  /** Path of another build's main.js. */
   program?: string
-  /** A command line that runs it, such as `ip netns exec x`. */
+  /** A wrapper command, such as `ip netns exec x`. */
   prefix?: readonly string[]
 }
 
-/** Ports that are free, whatever else runs on this machine. */
+/** Flags that make a node pick free ports. */
 export const ANY_PORTS = [
   'api.port=0',
   'cluster.port=0',
@@ -31,7 +31,7 @@ export const ANY_PORTS = [
 
 const live = new Set<CliProcess>()
 
-/** Ends what a test left running: to be called after each. */
+/** Kills the processes that a test left running. Call it after each test. */
 export async function endAll(): Promise<void> {
   for (const process of live) {
     process.kill('SIGKILL')
@@ -39,14 +39,14 @@ export async function endAll(): Promise<void> {
   }
 }
 
-/** A process of the real command line, with nothing of the caller's FLOCKMQ_ variables. */
+/** Spawns the built command line, without the caller's FLOCKMQ_ variables. */
 export async function spawnCli(args: readonly string[], options: RunOptions = {}): Promise<CliProcess> {
   const preload =
     options.preload === undefined ? [] : ['--import', `data:text/javascript,${encodeURIComponent(options.preload)}`]
   return spawnProgram([...preload, options.program ?? (await builtMain()), ...args], options)
 }
 
-/** Another program of ours, with the arguments of node. */
+/** Spawns Node.js with the given arguments. */
 export function spawnProgram(args: readonly string[], options: Omit<RunOptions, 'preload'> = {}): CliProcess {
   const clean = Object.entries(process.env).filter(([name]) => !name.startsWith('FLOCKMQ_'))
   const command = [...(options.prefix ?? []), process.execPath, ...args]
@@ -63,7 +63,7 @@ export function spawnProgram(args: readonly string[], options: Omit<RunOptions, 
   return started
 }
 
-/** Runs a command to its end. */
+/** Runs a command and waits for it to exit. */
 export async function runCli(args: readonly string[], options?: RunOptions): Promise<Finished> {
   return await (await spawnCli(args, options)).finished
 }
@@ -85,7 +85,7 @@ export class CliProcess {
     this.finished = once(child, 'close').then(([code]) => ({ code, stdout: this.stdout, stderr: this.stderr }))
   }
 
-  /** Waits until standard output holds `pattern`; fails when the process ends before. */
+  /** Waits until standard output matches `pattern`. Fails if the process exits first. */
   async waitFor(pattern: RegExp): Promise<RegExpExecArray> {
     for (;;) {
       const match = pattern.exec(this.stdout)

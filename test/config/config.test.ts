@@ -27,7 +27,7 @@ function load({ yaml, set = [], env = {} }: Given = {}): LoadedConfig {
   return loadConfig({ file, settings: set, environment: env, machine })
 }
 
-/** Every line of the error, with the file's folder cut off. */
+/** Returns the lines of the error, with the file's directory removed. */
 function problems(given: Given): string[] {
   try {
     load(given)
@@ -38,7 +38,7 @@ function problems(given: Given): string[] {
   return []
 }
 
-test('without anything given every option has its default', () => {
+test('without any input, every option has its default', () => {
   const { config, origins } = load()
   const roles = ['mqtt', 'dist', 'inbox', 'retain', 'api']
   expect(config.node).toEqual({ name: 'box', zone: null, tags: [], roles, data: './data', stopSecondsMax: 10 })
@@ -67,7 +67,7 @@ test('without anything given every option has its default', () => {
   expect(new Set(origins.values())).toEqual(new Set(['default']))
 })
 
-test('TLS processes are for a node that has more than one core, unless it is told otherwise', () => {
+test('TLS processes are enabled by default only with more than one core', () => {
   const on = (cores: number, ...settings: string[]) =>
     loadConfig({ file: null, settings, environment: {}, machine: { ...machine, cores } }).config.mqtt.limits
       .tlsProcessesMax
@@ -76,7 +76,7 @@ test('TLS processes are for a node that has more than one core, unless it is tol
   ])
 })
 
-test('digits in the file are a text where a text is asked for, and a number where a number is', () => {
+test('digits in the file are read as a string or a number, depending on the option', () => {
   const yaml = `node: { name: 007 }
 api: { token: 12345678901234567890, port: 08091 }
 cluster: { secret: [ 0123456789012345678901 ] }
@@ -87,7 +87,7 @@ cluster: { secret: [ 0123456789012345678901 ] }
   expect(config.cluster.secret).toEqual(['0123456789012345678901'])
 })
 
-test('the type knows what is filled in', () => {
+test('the Config type reflects the computed defaults', () => {
   expectTypeOf<Config['node']['name']>().toEqualTypeOf<string>()
   expectTypeOf<Config['mqtt']['limits']['processBytesMax']>().toEqualTypeOf<number>()
   expectTypeOf<Config['mqtt']['listeners'][string]['port']>().toEqualTypeOf<number>()
@@ -95,7 +95,7 @@ test('the type knows what is filled in', () => {
   expectTypeOf<Config['api']['token']>().toEqualTypeOf<string | null>()
 })
 
-test('--set comes before the environment, which comes before the file', () => {
+test('--set overrides the environment, which overrides the file', () => {
   const yaml = 'api: { port: 1001 }\nlog: { level: warn }\nnode: { name: a }\n'
   const env = {
     FLOCKMQ_API_PORT: '1002',
@@ -143,7 +143,7 @@ const variables: [Record<string, string>, (config: Config) => unknown, unknown][
   ],
   [{ FLOCKMQ_TENANTS_ACME_RECEIVE_MAXIMUM: '9' }, (config) => config.tenants.acme, { receiveMaximum: 9 }],
   [{ FLOCKMQ_PLUGINS_EVENTS: './a.js,./b.js' }, (config) => config.plugins.events, ['./a.js', './b.js']],
-  // What Kubernetes sets for services with our name is not ours.
+  // Kubernetes service link variables are ignored.
   [{ FLOCKMQ_API_PORT: 'tcp://10.0.0.1:8091', FLOCKMQ_PORT: 'tcp://10.0.0.1:1883' }, (config) => config.api.port, 8091],
   [{ FLOCKMQ_SERVICE_HOST: '10.0.0.1', FLOCKMQ_SERVICE_PORT_MQTT: '1883' }, (config) => config.api.port, 8091],
   [{ FLOCKMQ_PORT_1883_TCP_ADDR: '10.0.0.1', FLOCKMQ_PORT_1883_TCP: 'x' }, (config) => config.api.port, 8091],
@@ -162,38 +162,34 @@ test('the environment finds an entry of the file whatever its case', () => {
   })
 })
 
-test('listeners of a node without clients need no address of their own, and nobody to ask', () => {
+test('listeners are not validated on a node without the mqtt role', () => {
   const yaml = 'mqtt: { listeners: { tcp: { host: 0.0.0.0, port: 8091 } } }'
   expect(load({ yaml, set: ['node.roles=dist,inbox'] }).config.node.roles).toEqual(['dist', 'inbox'])
-  expect(() => load({ yaml, set: ['node.roles=mqtt,dist'] })).toThrow(/beyond loopback/)
+  expect(() => load({ yaml, set: ['node.roles=mqtt,dist'] })).toThrow(/not a loopback address/)
 })
 
 const mistakes: [string, Given, string][] = [
   [
-    'a node that can found nothing and knows nobody',
+    'a node without stateful roles or seeds',
     { set: ['node.roles=mqtt,api'] },
-    'node.roles: a node without any of dist, inbox, retain cannot found a cluster; set cluster.seeds to nodes that have them',
+    'node.roles: a node without any of dist, inbox, retain cannot bootstrap a cluster; set cluster.seeds to nodes that have these roles',
   ],
   [
     'a tag',
     { set: ['node.tags=gold,a b'] },
     'node.tags: "a b" is not allowed; must be 1 to 64 letters, digits and _ . : / -',
   ],
-  ['too many tags', { set: [`node.tags=${'t,'.repeat(16)}t`] }, 'node.tags: must be at most 16'],
-  [
-    'a node that does nothing',
-    { yaml: 'node: { roles: [] }' },
-    'node.roles: is empty; leave it out, and the node does everything',
-  ],
+  ['too many tags', { set: [`node.tags=${'t,'.repeat(16)}t`] }, 'node.tags: must have at most 16 entries'],
+  ['a node without roles', { yaml: 'node: { roles: [] }' }, 'node.roles: is empty; remove the key to enable all roles'],
   [
     'a wrong key',
     { yaml: 'api:\n  prot: 1' },
-    'api.prot (my.yml:2): unknown key; did you mean api.port? (api knows host, port, token, tokens, tls)',
+    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, tls)',
   ],
   [
     'a wrong group',
     { yaml: 'mqqt: {}' },
-    'mqqt (my.yml:1): unknown key; did you mean mqtt? (the top level knows node, store, cluster, rpc,',
+    'mqqt (my.yml:1): unknown key; did you mean mqtt? (keys of the top level: node, store, cluster, rpc,',
   ],
   [
     'a key at a wrong place',
@@ -212,26 +208,30 @@ const mistakes: [string, Given, string][] = [
     'mqtt.listeners.x.prot (--set): unknown key; did you mean mqtt.listeners.x.port?',
   ],
   ['a wrong setting', { set: ['tenants.x.recieveMaximum=1'] }, 'did you mean tenants.x.receiveMaximum?'],
-  ['nothing near', { set: ['zzzzzz=1'] }, 'zzzzzz (--set): unknown key (the top level knows'],
+  [
+    'an unknown key without a similar one',
+    { set: ['zzzzzz=1'] },
+    'zzzzzz (--set): unknown key (keys of the top level:',
+  ],
   [
     'a value for a group',
     { set: ['api=1'] },
-    'api (--set): holds keys and no value (api knows host, port, token, tokens, tls)',
+    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, tls)',
   ],
   [
     'keys under a value',
     { set: ['log.level.x=1'] },
-    'log.level.x (--set): log.level is a single value and holds no keys',
+    'log.level.x (--set): log.level is a single value and has no nested keys',
   ],
   [
     'a value in the file for a group',
     { yaml: 'api: 5' },
-    'api (my.yml:1): must hold keys: host, port, token, tokens, tls',
+    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, tls',
   ],
   [
     'a list for a map',
     { yaml: 'mqtt: { listeners: [] }' },
-    'mqtt.listeners (my.yml:1): must hold one listener a key, by its name',
+    'mqtt.listeners (my.yml:1): must be a mapping from listener names to their options',
   ],
   [
     'a number out of range',
@@ -239,7 +239,7 @@ const mistakes: [string, Given, string][] = [
     'api.port (my.yml:1): 70000 is not allowed; must be an integer from 0 to 65535',
   ],
   [
-    'a number that is none',
+    'text instead of a number',
     { set: ['api.port=x'] },
     'api.port (--set): "x" is not allowed; must be an integer from 0 to 65535',
   ],
@@ -258,7 +258,7 @@ const mistakes: [string, Given, string][] = [
     { yaml: 'cluster: { secret: [{ hush: 1 }] }' },
     'cluster.secret (my.yml:1): this value is not',
   ],
-  ['a cluster name', { set: ['cluster.name=a b'] }, '"a b" is not allowed; must be 1 to 64 letters'],
+  ['a cluster name', { set: ['cluster.name=a b'] }, '"a b" is not allowed; must be 1 to 64 printable'],
   ['a zone', { set: ['node.zone=a b'] }, '"a b" is not allowed; must be 1 to 64 letters'],
   [
     'a secret is not shown',
@@ -276,8 +276,8 @@ const mistakes: [string, Given, string][] = [
   ['a dangerous name', { set: ['tenants.__proto__.receiveMaximum=1'] }, 'the name "__proto__" is not allowed'],
   ['broken YAML', { yaml: 'api: {\n' }, 'my.yml:'],
   ['a repeated key', { yaml: 'api: {}\napi: {}\n' }, 'my.yml:2: not valid YAML: Map keys must be unique'],
-  ['aliases without end', { yaml: aliases() }, 'my.yml: not valid YAML: Excessive alias count'],
-  ['a list as file', { yaml: '- a' }, 'the file (my.yml:1): must hold keys: node, store, cluster'],
+  ['exponentially expanding aliases', { yaml: aliases() }, 'my.yml: not valid YAML: Excessive alias count'],
+  ['a list as file', { yaml: '- a' }, 'the file (my.yml:1): must be a mapping with these keys: node, store, cluster'],
 ]
 test.each(mistakes)('%s', (_what, given, line) => {
   const found = problems(given)
@@ -300,7 +300,7 @@ test('a missing file is one line', () => {
   )
 })
 
-test('all mistakes are told at once', () => {
+test('all errors are reported together', () => {
   const given = { yaml: 'api:\n  port: x\n  prot: 1\n', env: { FLOCKMQ_LOG_LEVEL: 'z' }, set: ['log.format=z', 'x=1'] }
   expect(problems(given).map((line) => line.split(' ')[0])).toEqual([
     'api.port',
@@ -316,73 +316,81 @@ const cert = ['mqtt.listeners.s.tls.cert=c', 'mqtt.listeners.s.tls.key=k']
 const rules: [string, string[], string | null][] = [
   ['tls without certificate', [tls], 'mqtt.listeners.s.tls: a tls listener needs tls.cert and tls.key'],
   ['tls', [tls, ...cert], null],
-  ['a disabled listener is not looked at', [tls, 'mqtt.listeners.s.enabled=false'], null],
+  ['a disabled listener is not validated', [tls, 'mqtt.listeners.s.enabled=false'], null],
   [
     'certificates without tls',
     ['mqtt.listeners.tcp.tls.cert=c'],
-    'mqtt.listeners.tcp.type: "tcp" takes no certificates',
+    'mqtt.listeners.tcp.type: "tcp" does not use certificates',
   ],
   [
     'client certificates without ca',
     [tls, ...cert, 'mqtt.listeners.s.tls.requireClientCert=true'],
-    'mqtt.listeners.s.tls.ca: is needed',
+    'mqtt.listeners.s.tls.ca: is required',
   ],
   [
     'tenant from a certificate',
     [tls, ...cert, 'mqtt.listeners.s.tls.tenantFromCert=o'],
     'needs tls.requireClientCert: true',
   ],
-  ['unix without path', ['mqtt.listeners.u.type=unix'], 'mqtt.listeners.u.path: is needed with type unix'],
+  ['unix without path', ['mqtt.listeners.u.type=unix'], 'mqtt.listeners.u.path: is required with type unix'],
   ['a ws path', ['mqtt.listeners.ws.path=mqtt'], '"mqtt" is not allowed; the path of a ws listener must begin with /'],
   ['a tcp path', ['mqtt.listeners.tcp.path=/x'], 'mqtt.listeners.tcp.path: a tcp listener has no path'],
   [
     'one address twice',
     ['mqtt.listeners.ws.port=1883'],
-    'mqtt.listeners.ws: 127.0.0.1:1883 is used by mqtt.listeners.tcp too',
+    'mqtt.listeners.ws: 127.0.0.1:1883 is also used by mqtt.listeners.tcp',
   ],
-  ['the address of the api', ['api.port=1883'], 'mqtt.listeners.tcp: 127.0.0.1:1883 is used by api.port too'],
+  ['the address of the api', ['api.port=1883'], 'mqtt.listeners.tcp: 127.0.0.1:1883 is also used by api.port'],
   ['free ports', ['mqtt.listeners.ws.port=0', 'mqtt.listeners.tcp.port=0', 'api.port=0'], null],
-  ['an open api', ['api.host=0.0.0.0'], 'api.host: "0.0.0.0" is beyond loopback: set api.token'],
+  ['an open api', ['api.host=0.0.0.0'], 'api.host: "0.0.0.0" is not a loopback address: set api.token'],
   ['an api with token', ['api.host=0.0.0.0', 'api.token=t'], null],
   ['an api on loopback', ['api.host=::1'], null],
-  ['an api whose tokens all say less', ['api.host=0.0.0.0', 'api.tokens.a.token=t'], null],
-  ['a name without token', ['api.tokens.a.role=admin'], 'api.tokens.a.token: is needed'],
-  ['one token twice', ['api.token=t', 'api.tokens.a.token=t'], 'api.tokens.a.token: is that of api.token too'],
+  ['an api with only named tokens', ['api.host=0.0.0.0', 'api.tokens.a.token=t'], null],
+  ['a name without token', ['api.tokens.a.role=admin'], 'api.tokens.a.token: is required'],
+  ['one token twice', ['api.token=t', 'api.tokens.a.token=t'], 'api.tokens.a.token: is the same as api.token'],
   [
-    'a token of a tenant that cannot be',
+    'a token with an invalid tenant',
     ['api.tokens.a.token=t', 'api.tokens.a.tenant=a b'],
     'api.tokens.a.tenant: "a b" is not allowed; must be 1 to 64',
   ],
-  ['a certificate of the api without key', ['api.tls.cert=x'], 'api.tls: needs cert and key'],
+  ['a certificate of the api without key', ['api.tls.cert=x'], 'api.tls: set both cert and key'],
   [
-    'everybody from everywhere',
+    'a public listener without authentication',
     ['mqtt.listeners.tcp.host=0.0.0.0'],
-    'mqtt.listeners.tcp.host: "0.0.0.0" is beyond loopback and plugins.auth is none',
+    'mqtt.listeners.tcp.host: "0.0.0.0" is not a loopback address and plugins.auth is none',
   ],
-  ['everybody, as asked', ['mqtt.listeners.tcp.host=0.0.0.0', 'plugins.authNone.beyondLoopback=true'], null],
-  ['a module decides', ['mqtt.listeners.tcp.host=0.0.0.0', 'plugins.auth=./auth.js'], null],
-  ['a name may be anywhere', ['mqtt.listeners.tcp.host=127.0.0.1.example.org'], 'is beyond loopback'],
+  [
+    'a public listener with authNone.beyondLoopback',
+    ['mqtt.listeners.tcp.host=0.0.0.0', 'plugins.authNone.beyondLoopback=true'],
+    null,
+  ],
+  ['a public listener with an auth module', ['mqtt.listeners.tcp.host=0.0.0.0', 'plugins.auth=./auth.js'], null],
+  [
+    'a host name that only starts like loopback',
+    ['mqtt.listeners.tcp.host=127.0.0.1.example.org'],
+    'is not a loopback address',
+  ],
   [
     'users from certificates without ca',
     [tls, ...cert, 'mqtt.listeners.s.tls.userFromCert=cn'],
-    'mqtt.listeners.s.tls.ca: is needed with tls.userFromCert',
+    'mqtt.listeners.s.tls.ca: is required with tls.userFromCert',
   ],
   [
     'a cluster beyond loopback',
     ['cluster.host=0.0.0.0'],
-    'cluster.host: "0.0.0.0" is beyond loopback: set cluster.secret',
+    'cluster.host: "0.0.0.0" is not a loopback address: set cluster.secret',
   ],
-  ['links beyond loopback', ['rpc.host=::'], 'rpc.host: "::" is beyond loopback: set cluster.secret or rpc.tls'],
+  ['RPC beyond loopback', ['rpc.host=::'], 'rpc.host: "::" is not a loopback address: set cluster.secret or rpc.tls'],
   ['a cluster with a secret', ['cluster.host=0.0.0.0', 'cluster.secret=s'], null],
   [
     'a cluster with certificates',
     ['cluster.host=::', ...['cert', 'key', 'ca'].map((name) => `rpc.tls.${name}=x`)],
     null,
   ],
-  ['a cluster for anybody, as asked', ['cluster.host=0.0.0.0', 'cluster.insecure=true'], null],
+  ['a cluster with cluster.insecure', ['cluster.host=0.0.0.0', 'cluster.insecure=true'], null],
   ['a cluster on loopback', ['cluster.host=::1'], null],
-  ['half a certificate', ['rpc.tls.cert=x', 'rpc.tls.ca=x'], 'rpc.tls: needs cert, key and ca'],
-  ['a seed that is none', ['cluster.seeds=a:1,b:c'], 'cluster.seeds: "b:c" is not allowed; must be host:port'],
+  ['half a certificate', ['rpc.tls.cert=x', 'rpc.tls.ca=x'], 'rpc.tls: set all of cert, key and ca'],
+  ['an invalid seed', ['cluster.seeds=a:1,b:c'], 'cluster.seeds: "b:c" is not allowed; must be host:port'],
   ['seeds', ['cluster.seeds=a:1,[::1]:2,10.0.0.1'], null],
   [
     'an advertised address',
@@ -392,12 +400,12 @@ const rules: [string, string[], string | null][] = [
   [
     'too many secrets',
     [`cluster.secret=${'abcdefghi'.split('').join(',')}`],
-    'cluster.secret: must be at most 8 texts',
+    'cluster.secret: must have at most 8 entries',
   ],
-  ['gossip where links are', ['rpc.port=7946'], 'rpc.port: 127.0.0.1:7946 is used by cluster.port too'],
-  ['clients where gossip is', ['mqtt.listeners.tcp.port=7946'], '127.0.0.1:7946 is used by cluster.port too'],
+  ['RPC on the gossip port', ['rpc.port=7946'], 'rpc.port: 127.0.0.1:7946 is also used by cluster.port'],
+  ['MQTT on the gossip port', ['mqtt.listeners.tcp.port=7946'], '127.0.0.1:7946 is also used by cluster.port'],
   ['any port', ['cluster.port=0', 'rpc.port=0'], null],
-  ['a file without path', ['plugins.auth=file'], 'plugins.authFile.path: is needed'],
+  ['a file without path', ['plugins.auth=file'], 'plugins.authFile.path: is required'],
 ]
 test.each(rules)('rule: %s', (_what, set, line) => {
   const found = problems({ set })
@@ -424,7 +432,7 @@ test('what config print prints can be loaded again', () => {
   expect(load({ yaml: printConfig(load({ yaml: JSON.stringify(config) }), 'yaml') }).config).toEqual(config)
 })
 
-test('secrets of a cluster are a ring: in order, and not printed', () => {
+test('cluster secrets keep their order and are not printed', () => {
   const loaded = load({ env: { FLOCKMQ_CLUSTER_SECRET: 'hush,hash' } })
   expect(loaded.config.cluster.secret).toEqual(['hush', 'hash'])
   expect(load({ yaml: 'cluster: { secret: one }' }).config.cluster.secret).toEqual(['one'])
@@ -432,7 +440,7 @@ test('secrets of a cluster are a ring: in order, and not printed', () => {
   for (const format of ['yaml', 'json'] as const) expect(printConfig(loaded, format)).not.toMatch(/hush|hash/)
 })
 
-test('links listen where gossip does, unless told otherwise', () => {
+test('rpc.host defaults to cluster.host', () => {
   const set = ['cluster.host=10.0.0.1', 'cluster.secret=s']
   expect(load({ set }).config.rpc.host).toBe('10.0.0.1')
   expect(load({ set: [...set, 'rpc.host=127.0.0.1'] }).config.rpc.host).toBe('127.0.0.1')
@@ -443,10 +451,10 @@ test('the files in conf are in step with the schema', () => {
   expect(readFileSync('conf/cluster.yml', 'utf8')).toBe(exampleFile('cluster'))
 })
 
-test('conf/cluster.yml wants nothing but a secret', () => {
+test('conf/cluster.yml needs only a secret', () => {
   const yaml = exampleFile('cluster')
   expect(problems({ yaml })).toEqual([
-    expect.stringContaining('cluster.host: "0.0.0.0" is beyond loopback: set cluster.secret'),
+    expect.stringContaining('cluster.host: "0.0.0.0" is not a loopback address: set cluster.secret'),
   ])
   const { config, origins } = load({ yaml, env: { FLOCKMQ_CLUSTER_SECRET: 's' } })
   const seeds = ['node-1:7946', 'node-2:7946', 'node-3:7946']
@@ -460,7 +468,7 @@ test('conf/cluster.yml wants nothing but a secret', () => {
   expect({ ...config, tenants: {} }).toEqual(rest.config)
 })
 
-test('the example file changes nothing, and neither does it with every line taken in', () => {
+test('the example file yields the defaults, also with every line uncommented', () => {
   const { config } = load()
   expect({ ...load({ yaml: exampleFile() }).config, tenants: {} }).toEqual(config)
   const taken = exampleFile().replaceAll(/^(\s*)#(\w+:)/gm, '$1$2')
@@ -471,7 +479,7 @@ test('the example file changes nothing, and neither does it with every line take
   expect(full.origins.get('mqtt.limits.turnMsMax')).toBe('file')
 })
 
-test('the JSON Schema knows every key, its limits and its sentence', () => {
+test('the JSON Schema has the keys with their limits and descriptions', () => {
   // biome-ignore lint/suspicious/noExplicitAny: a JSON document.
   const schema = jsonSchema() as any
   expect(schema.additionalProperties).toBe(false)

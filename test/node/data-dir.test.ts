@@ -28,7 +28,7 @@ function emptyFolder(): string {
   return path
 }
 
-/** A process that lives, and that is not this one. */
+/** Spawns an idle process, to provide a live pid. */
 async function liveProcess(): Promise<{ pid: number; end(): Promise<void> }> {
   const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)'], { stdio: 'ignore' })
   await once(child, 'spawn')
@@ -41,7 +41,7 @@ async function liveProcess(): Promise<{ pid: number; end(): Promise<void> }> {
   }
 }
 
-test('a new folder is made, marked, held and given back', () => {
+test('a new data directory is created, marked, locked and released', () => {
   const path = join(root, 'new', 'deep')
   const folder = openDataFolder(path)
   expect(folder.path).toBe(path)
@@ -60,7 +60,7 @@ test('a new folder is made, marked, held and given back', () => {
   again.lock.release()
 })
 
-test.skipIf(process.getuid?.() !== 0)("what root writes into the folder of a node is its user's afterwards", () => {
+test.skipIf(process.getuid?.() !== 0)('files that root writes to a data directory are handed to its owner', () => {
   const path = emptyFolder()
   openDataFolder(path).lock.release()
   mkdirSync(join(path, 'store'))
@@ -71,7 +71,7 @@ test.skipIf(process.getuid?.() !== 0)("what root writes into the folder of a nod
   expect(statSync(join(path, 'store', 'CURRENT'))).toMatchObject({ uid: 12_345, gid: 12_346 })
 })
 
-test('a mount point and the traces of a first start that crashed are no foreign folder', () => {
+test('a mount point and the leftovers of a crashed first start do not count as foreign content', () => {
   const path = emptyFolder()
   mkdirSync(join(path, 'lost+found'))
   for (const name of ['flockmq.json.new', 'flockmq.log', 'flockmq.pid'])
@@ -80,7 +80,7 @@ test('a mount point and the traces of a first start that crashed are no foreign 
   expect(existsSync(join(path, 'flockmq.json'))).toBe(true)
 })
 
-test('a foreign folder is refused, and nothing in it is touched', () => {
+test('a directory with foreign content is rejected and left untouched', () => {
   const path = emptyFolder()
   writeFileSync(join(path, 'thesis.tex'), 'x')
   expect(() => openDataFolder(path)).toThrow(/it holds other things \(thesis\.tex\) and no flockmq\.json/)
@@ -89,10 +89,10 @@ test('a foreign folder is refused, and nothing in it is touched', () => {
 
 const formats: [string, string][] = [
   ['{"format":2,"hostId":"x"}', 'its format 2 is newer than 1'],
-  ['{"format":1}', 'damaged or not ours'],
-  ['{"format":1,"hostId":""}', 'damaged or not ours'],
-  ['null', 'damaged or not ours'],
-  ['{"form', 'damaged or not ours'],
+  ['{"format":1}', 'damaged or not from FlockMQ'],
+  ['{"format":1,"hostId":""}', 'damaged or not from FlockMQ'],
+  ['null', 'damaged or not from FlockMQ'],
+  ['{"form', 'damaged or not from FlockMQ'],
 ]
 test.each(formats)('the format file %s is refused', (text, problem) => {
   const path = emptyFolder()
@@ -102,27 +102,27 @@ test.each(formats)('the format file %s is refused', (text, problem) => {
   expect(readFileSync(join(path, 'flockmq.json'), 'utf8')).toBe(text)
 })
 
-test('what is no folder is refused in one line', () => {
+test('a path that is not a directory is rejected with a one-line error', () => {
   const path = join(emptyFolder(), 'file')
   writeFileSync(path, '')
   expect(() => prepareDataFolder(path)).toThrow(
-    `Cannot use the data folder "${path}": a part of the path is a file and no folder`,
+    `Cannot use the data directory "${path}": a component of the path is not a directory`,
   )
-  expect(() => prepareDataFolder(join(path, 'x'))).toThrow('a part of the path is a file')
+  expect(() => prepareDataFolder(join(path, 'x'))).toThrow('a component of the path is not a directory')
 })
 
-test('a live process keeps the folder', async () => {
+test('a live process keeps its lock on the directory', async () => {
   const other = await liveProcess()
   const path = emptyFolder()
   writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processMark(other.pid)}\nhttp://x\n`)
   expect(findHolder(path)).toEqual({ pid: other.pid, mark: processMark(other.pid), api: 'http://x' })
-  expect(() => openDataFolder(path)).toThrow(`process ${other.pid} runs on it`)
+  expect(() => openDataFolder(path)).toThrow(`in use by process ${other.pid};`)
   await other.end()
   expect(findHolder(path)).toBeNull()
   openDataFolder(path).lock.release()
 })
 
-test('a pid that another process has by now holds nothing', async () => {
+test('a pid that was reused by another process does not hold the lock', async () => {
   const other = await liveProcess()
   const path = emptyFolder()
   writeFileSync(join(path, 'flockmq.pid'), `${other.pid}\n${processMark(other.pid)}9\n\n`)
@@ -131,7 +131,7 @@ test('a pid that another process has by now holds nothing', async () => {
   await other.end()
 })
 
-test('an empty pid file is somebody about to write it, or somebody who died', () => {
+test('an empty pid file blocks the start only while it is new', () => {
   const path = emptyFolder()
   const file = join(path, 'flockmq.pid')
   writeFileSync(file, '')
@@ -162,7 +162,7 @@ test('a lock that another process took over is not removed', () => {
   expect(readdirSync(path)).toEqual(['flockmq.pid'])
 })
 
-test('the mark of a process tells it from others', async () => {
+test('the start time distinguishes processes', async () => {
   const other = await liveProcess()
   expect(processMark(process.pid)).toBe(processMark(process.pid))
   expect(processMark(other.pid)).not.toBeNull()
@@ -171,7 +171,7 @@ test('the mark of a process tells it from others', async () => {
   expect(processMark(other.pid)).toBeNull()
 })
 
-test('incarnations rise over restarts; a damaged number stops the start', () => {
+test('incarnations increase across restarts, and a damaged file prevents the start', () => {
   const path = emptyFolder()
   expect([new StoredIncarnations(path).next(), new StoredIncarnations(path).next()]).toEqual([1, 2])
   const later = new StoredIncarnations(path)

@@ -50,7 +50,7 @@ test('a second lock fails even if the pid file was deleted', () => {
   const data = newDirectory()
   const lock = acquireLock(data)
   rmSync(join(data, 'flockmq.pid'))
-  expect(() => acquireLock(data)).toThrow('runs on it')
+  expect(() => acquireLock(data)).toThrow('it is in use by')
   lock.release()
   acquireLock(data).release()
 })

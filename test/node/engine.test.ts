@@ -22,7 +22,7 @@ function newFolder(): string {
   return folder
 }
 
-/** Opens as a node does, writes once and closes. Returns the class that it got, and what was logged. */
+/** Opens the engine as a node does, writes once and closes it. Returns the engine's class and the logged warnings. */
 async function use(dataPath: string, engine: Config['store']['engine']) {
   const warnings: string[] = []
   const log = { ...silentLogger, warn: (_fields: object, message: string) => warnings.push(message) }
@@ -35,17 +35,17 @@ async function use(dataPath: string, engine: Config['store']['engine']) {
   return { kind: opened.constructor, warnings }
 }
 
-test('a new folder gets RocksDB where its binary runs, and what was asked for', async () => {
+test('a new directory uses RocksDB if it is available, or the configured engine', async () => {
   expect(await use(newFolder(), 'auto')).toEqual({ kind: RocksEngine, warnings: [] })
   expect(await use(newFolder(), 'rocksdb')).toEqual({ kind: RocksEngine, warnings: [] })
   expect(await use(newFolder(), 'lmdb')).toEqual({ kind: LmdbEngine, warnings: [] })
   expect(await use(newFolder(), 'memory')).toEqual({ kind: MemoryEngine, warnings: [] })
 })
 
-test('a new folder gets LMDB, and the log says why, where RocksDB has no binary', async () => {
+test('a new directory falls back to LMDB with a warning if RocksDB has no binary', async () => {
   vi.stubGlobal('process', Object.create(process, { arch: { value: 'arm64' }, platform: { value: 'linux' } }))
   const folder = newFolder()
-  expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: ['The state is kept in LMDB'] })
+  expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: ['RocksDB is not available: using LMDB'] })
   expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: [] })
   await expect(use(newFolder(), 'rocksdb')).rejects.toMatchObject({
     code: 'STORAGE_FAILED',
@@ -54,9 +54,9 @@ test('a new folder gets LMDB, and the log says why, where RocksDB has no binary'
 })
 
 test.each([
-  ['rocksdb', 'lmdb', RocksEngine, 'RocksDB wrote it, and store.engine is "lmdb"; set it to "rocksdb"'],
-  ['lmdb', 'rocksdb', LmdbEngine, 'LMDB wrote it, and store.engine is "rocksdb"; set it to "lmdb"'],
-] as const)('a folder of %s stays with it: %s refuses it', async (first, second, kind, reason) => {
+  ['rocksdb', 'lmdb', RocksEngine, 'written by RocksDB, but store.engine is "lmdb"; set it to "rocksdb"'],
+  ['lmdb', 'rocksdb', LmdbEngine, 'written by LMDB, but store.engine is "rocksdb"; set it to "lmdb"'],
+] as const)('a directory written by %s keeps that engine, and %s is rejected', async (first, second, kind, reason) => {
   const folder = newFolder()
   await use(folder, first)
   await expect(use(folder, second)).rejects.toMatchObject({

@@ -22,7 +22,7 @@ const key = Buffer.from('k')
 // --- between nodes
 
 frozen<tiding.RangeTiding>(
-  'what a leader tells of its range',
+  'range report of a leader',
   { encode: tiding.encodeRangeTiding, decode: tiding.decodeRangeTiding },
   {
     range: [
@@ -40,17 +40,17 @@ frozen<tiding.RangeTiding>(
 )
 const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: true }
 frozen<tiding.StoreTiding>(
-  'what a store tells of itself',
+  'store report',
   { encode: tiding.encodeStoreTiding, decode: tiding.decodeStoreTiding },
   { store: [store, '0180808080802003808080808040'] },
 )
 frozen<tiding.StoreTiding>(
-  'what a store told before it knew the size of its disk',
+  'store report of an older version, without the disk size',
   { encode: null, decode: tiding.decodeStoreTiding },
   { store: [{ ...store, diskBytes: 0 }, '01 8080808080 20 03'] },
 )
 frozen<NodeIdentity>(
-  'what a node tells of itself',
+  'member metadata',
   {
     encode: (identity) => encodeMetadata(metadataOf(identity)),
     decode: (bytes) => {
@@ -66,7 +66,7 @@ frozen<NodeIdentity>(
   },
 )
 frozen<ServiceInstance>(
-  'what a service tells of itself',
+  'service instance',
   {
     encode: (instance) => encodeMetadata(registry.metadataOf(instance)),
     decode: (bytes) => registry.instanceOf('mqtt', 'h1' as HostId, '10.0.0.1:7947', decodeMetadata(bytes)!),
@@ -83,12 +83,12 @@ frozen<ServiceInstance>(
 )
 const report = { t1: { connections: 300 } }
 frozen(
-  'what tenants use',
+  'tenant usage',
   { encode: (letter) => encodeLetters(letter.report, letter.whole)[0]!, decode: decodeLetter },
   { letter: [{ whole: true, report }, '{"whole":true,"report":{"t1":{"connections":300}}}'] },
 )
 
-// --- in the cluster's records
+// --- in the metadata range
 
 frozen(
   'settings of a tenant',
@@ -101,9 +101,9 @@ frozen<TrafficRule>(
   { rule: [{ prefix: 'a/', tag: 'red', otherwise: 'none' }, '{"tag":"red","otherwise":"none"}'] },
 )
 
-// --- in the data folder
+// --- in the data directory
 
-test('the files of a data folder are what other builds know', () => {
+test('the files of a data directory keep the format that other builds read', () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
   const { hostId, lock } = openDataFolder(folder)
   lock.release()

@@ -1,4 +1,6 @@
-/** What outlives two collections of young objects was copied twice, and every tenant's messages waited meanwhile. */
+/**
+ * An object that survives two young-generation collections is copied twice, which delays the messages of every tenant.
+ */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -12,12 +14,20 @@ import { ANY_PORTS, endAll, spawnProgram } from '../cli/run-cli.ts'
 import { connectOf } from '../mqtt/session/values.ts'
 
 const CONNECTS = 4_000
-/** A whole connection is over 5,000. Node.js itself holds on to the socket until a full collection. */
+/**
+ * Promoted bytes allowed per connection. A whole connection takes over 5,000. Node.js itself retains the socket until a
+ * full collection.
+ */
 const BYTES_EACH_MAX = 2_200
 
-/** A signal makes all that lives old. */
-const ageing = "process.on('SIGUSR2', () => { gc(); gc(); console.log('aged') })"
-const TRACING = ['--trace-gc-nvp', '--expose-gc', '--import', `data:text/javascript,${encodeURIComponent(ageing)}`]
+/** SIGUSR2 promotes all live objects to the old generation. */
+const promoteOnSignal = "process.on('SIGUSR2', () => { gc(); gc(); console.log('aged') })"
+const TRACING = [
+  '--trace-gc-nvp',
+  '--expose-gc',
+  '--import',
+  `data:text/javascript,${encodeURIComponent(promoteOnSignal)}`,
+]
 
 const folder = mkdtempSync(join(tmpdir(), 'flockmq-garbage-'))
 afterAll(async () => {
@@ -38,12 +48,12 @@ async function comeAndGo(port: number, count: number): Promise<void> {
   await Promise.all(Array.from({ length: 8 }, (_, first) => client(first)))
 }
 
-test('connections that have ended are collected young', async () => {
+test('closed connections are collected in the young generation', async () => {
   const start = [await builtMain(), 'start', '--data', join(folder, 'data'), ...ANY_PORTS]
   const node = spawnProgram([...NODE_FLAGS, ...TRACING, ...start], { prefix: ['stdbuf', '-oL'] })
   await node.waitFor(/^ready /m)
   const port = Number(/^listening {2}tcp .*:(\d+)$/m.exec(node.stdout)![1])
-  // One stays, so that the node's tables do.
+  // Keep one connection open, so that the node's tables stay allocated.
   const staying = connect(port, '127.0.0.1')
   staying.write(encodePacket(connectOf({ clientId: 'stays' }), 5))
   await once(staying, 'data')

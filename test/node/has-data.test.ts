@@ -4,7 +4,7 @@ import { inboxStart } from '../../src/inbox/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { hasStoredData } from '../../src/node/has-data.ts'
 
-test('what the broker notes of its nodes is nobody’s data; one session is', async () => {
+test('node records do not count as user data, but a session does', async () => {
   const engine = new MemoryEngine()
   const put = (key: Uint8Array) =>
     engine.write({
@@ -12,7 +12,7 @@ test('what the broker notes of its nodes is nobody’s data; one session is', as
       sync: false,
     })
   expect(hasStoredData(engine)).toBe(false)
-  // Where the range begins: the time index, and the lease of a node.
+  // The first keys of the range: the time index and a node lease.
   await put(Uint8Array.of(0, 0))
   await put(Uint8Array.of(0, 2, 110, 49))
   expect(hasStoredData(engine)).toBe(false)

@@ -12,7 +12,7 @@ function host(name: string, state: HostView['state'], rpc: string | null = '7947
   return { id: id(name), incarnation: 1, stateIncarnation: 1, life: 1, address, metadata, state }
 }
 
-/** Both sides, which write down what they are told. */
+/** A fake underlay and fake peers that record their calls. */
 function world(members: HostView[] = []) {
   const told: string[] = []
   let notice: ((notice: UnderlayNotice) => void) | null = null
@@ -47,12 +47,12 @@ function world(members: HostView[] = []) {
   }
 }
 
-test('hosts that are there already are peers', () => {
+test('existing members become peers', () => {
   const { told } = world([host('a', 'alive'), host('b', 'dead', '10.0.0.9:1'), host('c', 'left')])
   expect(told()).toEqual(['join a 10.0.0.1:7947', 'alive a', 'join b 10.0.0.9:1'])
 })
 
-test('news of hosts reach the links', () => {
+test('membership changes are passed to the peers', () => {
   const { told, hear } = world()
   hear({ type: 'joined', host: host('a', 'alive', null) })
   expect(told()).toEqual(['alive a'])
@@ -72,7 +72,7 @@ test('news of hosts reach the links', () => {
   expect(told()).toEqual([])
 })
 
-test('a link that breaks makes the underlay look; after the end nobody is told', () => {
+test('a broken link triggers a probe, until the sync is stopped', () => {
   const { told, hear, link, end } = world()
   for (const state of ['connecting', 'open', 'refused', 'idle'] as const) link('a', state)
   expect(told()).toEqual([])

@@ -24,7 +24,7 @@ test('the table of members', () => {
     member({ name: 'x', state: 'dead', since: new Date(NOW - 93_784_000).toISOString() }),
   ]
   expect(formatMembers({ cluster: { name: 'c', id: 'i' }, members }, NOW)).toBe(
-    `cluster c (i): 3 known, 1 alive, * is the node that was asked
+    `cluster c (i): 3 known, 1 alive, * is the responding node
 NAME           ID        STATE    SINCE  ADDRESS        RPC            VERSION  ZONE  ROLES      INCARNATION
 n1*            01234567  alive    5s     10.0.0.1:7946  10.0.0.1:7947  0.1.0    -     mqtt,dist  3
 a-longer-name  01234567  suspect  0s     10.0.0.1:7946  -              0.1.0    eu    mqtt,dist  3
@@ -48,7 +48,7 @@ const record = (metadata: ReadonlyMap<string, string>, address = '10.0.0.1:7946'
   return { id: 'h' as HostId, incarnation: 1, life: 1, address: address as Address, metadata }
 }
 
-test('what a node tells of itself comes back; the longest fits', () => {
+test('member metadata round-trips, and its largest form fits', () => {
   const identity = { name: 'n', version: '1', zone: 'z', roles: ['mqtt', 'dist'], rpc: '7947' }
   expect(identityOf(record(metadataOf(identity)))).toEqual(identity)
   const bare = { name: 'n', version: '', zone: null, roles: [], rpc: null }
@@ -61,7 +61,7 @@ test('what a node tells of itself comes back; the longest fits', () => {
   expect(metadataBytes(metadataOf(longest))).toBeLessThanOrEqual(METADATA_BYTES_MAX)
 })
 
-test('an rpc port alone is at the address of the host', () => {
+test('an RPC port without a host uses the gossip host', () => {
   const told = (rpc: string) => metadataOf({ name: '', version: '', zone: null, roles: [], rpc })
   expect(rpcAddressOf(record(told('7947')))).toBe('10.0.0.1:7947')
   expect(rpcAddressOf(record(told('7947'), '[fd00::1]:1'))).toBe('[fd00::1]:7947')

@@ -34,8 +34,8 @@ function gate(plugin: Partial<AuthPlugin>, trusted = false) {
   return { auth, clock, logger, failures }
 }
 
-describe('the gate', () => {
-  test('lets answers through, at once or later', async () => {
+describe('the auth plugin guard', () => {
+  test('passes on synchronous and asynchronous results', async () => {
     expect(gate({}).auth.authenticate(authRequest())).toMatchObject({
       result: 'accepted',
       identity: { tenant: 'acme', user: 'u' },
@@ -47,7 +47,7 @@ describe('the gate', () => {
     expect(later.clock.pending).toBe(0)
   })
 
-  test('gives what is trusted through untouched', () => {
+  test('passes on the results of a trusted plugin unchecked', () => {
     expect(gate({}, true).auth.authenticate(authRequest())).toBe(ACCEPTED)
   })
 
@@ -68,7 +68,7 @@ describe('the gate', () => {
     ['no permissions', identity({ permissions: null }), 'shape'],
     ['permissions without a check', identity({ permissions: { all: false, publish: () => true } }), 'shape'],
     [
-      'permissions that are not sure',
+      'permissions with an invalid `all` flag',
       identity({ permissions: { ...ACCEPTED.identity.permissions, all: 'yes' } }),
       'shape',
     ],
@@ -79,7 +79,7 @@ describe('the gate', () => {
     expect(figuresOf(auth)[`flockmq_plugin_failures_total{plugin=mine,reason=${reason}}`]).toBe(1)
   })
 
-  test('an answer that is late is a refusal, and is not heard any more when it comes', async () => {
+  test('a timeout is a refusal, and the late result is ignored', async () => {
     let answer: (result: AuthResult) => void = () => {}
     const { auth, clock, failures } = gate({ authenticate: () => new Promise((resolve) => (answer = resolve)) })
     const result = auth.authenticate(authRequest())
@@ -93,7 +93,7 @@ describe('the gate', () => {
     expect(clock.pending).toBe(0)
   })
 
-  test('a stalled plugin gets no more than so many questions', async () => {
+  test('the number of pending calls to a stalled plugin is bounded', async () => {
     const { auth, clock, failures } = gate({ authenticate: never })
     const results = Array.from({ length: 60 }, () => auth.authenticate(authRequest()))
     expect(results.filter((result) => result instanceof Promise)).toHaveLength(50)
@@ -102,7 +102,7 @@ describe('the gate', () => {
     for (const result of await Promise.all(results)) expect(result).toMatchObject({ reasonCode: 0x88 })
   })
 
-  test('after failures in a row it is left alone, then tried once', () => {
+  test('consecutive failures open the circuit breaker, which later allows one trial call', () => {
     let works = false
     let asked = 0
     const { auth, clock, failures } = gate({
@@ -125,7 +125,7 @@ describe('the gate', () => {
     expect(figuresOf(auth)['flockmq_plugin_circuit_open{plugin=mine}']).toBe(0)
   })
 
-  test('checks that throw, stall or answer nonsense allow nothing and count as unavailable', async () => {
+  test('checks that throw, stall or return an invalid result deny access and count as unavailable', async () => {
     const { auth, clock } = gate({
       authenticate: () => ({
         ...ACCEPTED,
@@ -155,7 +155,7 @@ describe('the gate', () => {
     expect(permissions.all).toBe(false)
   })
 
-  test('enhanced authentication is there only where the plugin has it', async () => {
+  test('enhanced authentication is available only if the plugin implements it', async () => {
     expect(gate({}).auth.authenticateExtended).toBeUndefined()
     const request = {
       ...authRequest(),
@@ -173,7 +173,7 @@ describe('the gate', () => {
   })
 })
 
-test('the circuit breaker lets one call through at a time after its rest', () => {
+test('the circuit breaker allows one call at a time after its cool-down', () => {
   const breaker = new CircuitBreaker(2, 100)
   breaker.failed(0)
   expect(breaker.allows(0)).toBe(true)
@@ -185,7 +185,7 @@ test('the circuit breaker lets one call through at a time after its rest', () =>
   expect([breaker.allows(200), breaker.open, breaker.failuresTotal, breaker.sparedTotal]).toEqual([true, false, 3, 3])
 })
 
-describe('the host', () => {
+describe('loading plugins', () => {
   async function start(files: Record<string, string>, options: Partial<PluginHostOptions>) {
     const folder = temporaryFolder()
     for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
@@ -199,7 +199,7 @@ describe('the host', () => {
     return { plugins, clock, logger, folder }
   }
 
-  test('the built-ins', async () => {
+  test('the built-in plugins', async () => {
     const { plugins } = await start({}, { tenants: { acme: { maximumQos: 1 } } })
     expect(plugins.auth.authenticate(authRequest())).toMatchObject({ result: 'accepted' })
     expect(plugins.settings.of(tenant('acme')).maximumQos).toBe(1)
@@ -208,7 +208,7 @@ describe('the host', () => {
     expect(figuresOf(plugins)['flockmq_plugin_calls_total{plugin=none}']).toBe(1)
   })
 
-  test('the log tells more events, or fewer, while it runs', async () => {
+  test('the level of logged events can be changed at run time', async () => {
     const { plugins } = await start({}, {})
     const debug = () => plugins.events.enabled('client.connected')
     expect(debug()).toBe(false)
@@ -220,7 +220,7 @@ describe('the host', () => {
     expect(plugins.events.enabled('client.banned')).toBe(true)
   })
 
-  test('auth file, with paths from the folder', async () => {
+  test('file auth resolves paths against the working directory', async () => {
     const { plugins } = await start(
       { 'u.yml': 'users: []\nanonymous: allow' },
       { auth: 'file', authFile: { path: './u.yml', acl: null } },
@@ -230,7 +230,7 @@ describe('the host', () => {
     expect(figuresOf(plugins)).toHaveProperty('flockmq_auth_users', 0)
   })
 
-  test('modules: an object, a function that makes one, CommonJS', async () => {
+  test('a module may export an object or a factory, or be CommonJS', async () => {
     const auth =
       "export default { name: 'my', generation: 0, authenticate: () => ({ result: 'refused', reasonCode: 0x87, reason: 'no' }) }"
     const events =
@@ -270,28 +270,28 @@ describe('the host', () => {
     expect(plugins.settings.of(tenant('t')).maximumQos).toBe(0)
   })
 
-  test('a module for settings, whose failures are told and counted like those of the others', async () => {
+  test('failures of a settings plugin are reported and counted like those of other plugins', async () => {
     const module = `export default { provide: (tenant) => tenant === 'odd' ? { maximumQos: 7 } : tenant === 'well' ? null : tenant.x.y }`
     const { plugins } = await start({ 's.mjs': module }, { settings: './s.mjs' })
-    const told: string[] = []
+    const reported: string[] = []
     const report: EventPlugin['report'] = (event) => {
-      told.push(`${event.type} ${event.tenant} ${event.detail.plugin} ${event.detail.reason}`)
-      // As a sink does that publishes.
+      reported.push(`${event.type} ${event.tenant} ${event.detail.plugin} ${event.detail.reason}`)
+      // A sink that publishes also reads settings from within an event.
       plugins.settings.of(tenant('ops'))
     }
     plugins.events.add({ name: 'test', types: ['plugin.failed', 'settings.changed'], report })
     for (const name of ['well', 'odd', 'broken']) expect(plugins.settings.of(tenant(name)).maximumQos).toBe(2)
-    expect(told.splice(0)).toEqual(['plugin.failed odd settings shape', 'plugin.failed broken settings throw'])
+    expect(reported.splice(0)).toEqual(['plugin.failed odd settings shape', 'plugin.failed broken settings throw'])
     expect(figuresOf(plugins)).toMatchObject({
       'flockmq_plugin_calls_total{plugin=settings}': 3,
       'flockmq_plugin_failures_total{plugin=settings,reason=shape}': 1,
       'flockmq_plugin_failures_total{plugin=settings,reason=throw}': 1,
     })
     plugins.settings.set(tenant('well'), { maximumQos: 0 })
-    expect(told).toEqual([expect.stringMatching(/^settings.changed well /)])
+    expect(reported).toEqual([expect.stringMatching(/^settings.changed well /)])
   })
 
-  test('a module for user properties, whose odd answers leave messages as they came', async () => {
+  test('invalid results of a user properties plugin leave messages unchanged', async () => {
     const answers = [
       ...['null', '[["a", "b"]]', '[["a"]]', '[["a", 1]]', '[["a", "\\0"]]', '[["a", "\\ud800"]]'],
       ...['[["a", "x".repeat(16_384)]]', '7', 'undefined.x'],
@@ -308,7 +308,7 @@ describe('the host', () => {
     expect(figuresOf(plugins)['flockmq_plugin_failures_total{plugin=user-properties,reason=throw}']).toBe(7)
   })
 
-  test('sub-brokers and sinks, which begin when the broker runs', async () => {
+  test('sub-brokers and sinks start once the broker is running', async () => {
     const store = `export default { name: 'store', start: ({ add }) => add('t', 'a', 'r'), deliver: () => ['ok'] }`
     const types = ['client.connected']
     const sink = Object.entries(SINK_OPTIONS).map(([name, { default: value }]) => [name, value])
@@ -346,7 +346,7 @@ describe('the host', () => {
       'it has no function "stop"',
     ],
     [
-      'a maker that fails',
+      'a factory that fails',
       { 'a.mjs': 'export default async () => { throw new Error("no key") }' },
       { auth: './a.mjs' },
       'no key',
@@ -388,7 +388,7 @@ describe('the host', () => {
       'a second sub-broker of one name',
       { 'a.mjs': 'export default { name: "a", start() {}, deliver() {} }' },
       { subBrokers: ['./a.mjs', './a.mjs'] },
-      'another one is called "a" too',
+      'another plugin is already named "a"',
     ],
     [
       'a module for user properties without its function',
@@ -415,7 +415,7 @@ describe('the host', () => {
     })
   })
 
-  test('a plugin that does not stop, or throws at it, keeps nobody from stopping', async () => {
+  test('a plugin that hangs or throws in stop() does not block the shutdown', async () => {
     const stalls = 'export default { types: [], report() {}, stop: () => new Promise(() => {}) }'
     const throws = 'export default { types: [], report() {}, stop() { throw new Error("no") } }'
     const { plugins, clock } = await start({ 'a.mjs': stalls, 'b.mjs': throws }, { events: ['./b.mjs', './a.mjs'] })

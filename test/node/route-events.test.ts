@@ -5,20 +5,20 @@ import type { RouteChange } from '../../src/dist/index.ts'
 import type { EventBus } from '../../src/events/index.ts'
 import { tellRoutes } from '../../src/node/route-events.ts'
 
-test('a route that could not be taken back is told of, but not where this node stops: others take it back', () => {
+test('a failed route removal is reported, except during shutdown', () => {
   const told: unknown[] = []
   const events = { enabled: () => true, report: (...event: unknown[]) => told.push(event) } as unknown as EventBus
   const receiver = { kind: 'node', node: 'n1' } as const
   const change: RouteChange = { op: 'remove', tenant: 't' as TenantId, filter: 'a/#', receiver, incarnation: 1 }
-  const tell = tellRoutes(events)
-  tell(change, new BrokerError('CLOSED', 'The client of "dist" is closed'))
+  const report = tellRoutes(events)
+  report(change, new BrokerError('CLOSED', 'The client of "dist" is closed'))
   expect(told).toEqual([])
-  tell(change, new BrokerError('TIMEOUT', 'Cannot run a command in time'))
+  report(change, new BrokerError('TIMEOUT', 'Cannot run a command in time'))
   const detail = { filter: 'a/#', receiver: 'node', reason: 'timeout', message: 'Cannot run a command in time' }
   expect(told).toEqual([['route.failed', 't', '', 0, detail]])
 })
 
-test('routes that were added and removed are told of', () => {
+test('added and removed routes are reported', () => {
   const told: unknown[] = []
   const events = { enabled: () => true, report: (...event: unknown[]) => told.push(event) } as unknown as EventBus
   const route = {

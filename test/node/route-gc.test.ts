@@ -5,7 +5,7 @@ import type { LocalTable } from '../../src/mqtt/index.ts'
 import { NodeRoutes } from '../../src/node/route-gc.ts'
 import { World } from '../sim/world.ts'
 
-test('routes that an earlier run of the node had asked for go, whenever they come', async () => {
+test('routes of an earlier incarnation are removed, however late they appear', async () => {
   const world = new World({ seed: 1 })
   const fenced: string[] = []
   const state = { ready: false, oldestRoute: 7, fails: true }
@@ -20,7 +20,7 @@ test('routes that an earlier run of the node had asked for go, whenever they com
   const routes = new NodeRoutes({ dist, table: state as unknown as LocalTable, clock: world.clock, log: silentLogger })
   routes.sweep('n1')
   await world.run(25_000)
-  expect(fenced).toEqual([]) // they are being loaded
+  expect(fenced).toEqual([]) // The routes are still loading.
   state.ready = true
   await world.run(20_000)
   state.fails = false
@@ -32,19 +32,19 @@ test('routes that an earlier run of the node had asked for go, whenever they com
   expect(fenced).toHaveLength(2)
 })
 
-test('while its own routes are made again, a node does not say that it knows all', async () => {
+test('matching is suspended while a node recreates its routes', async () => {
   const world = new World({ seed: 1 })
-  const said: string[] = []
+  const calls: string[] = []
   const dist = {
     doubt: () => {
-      said.push('doubts')
-      return () => said.push('is sure')
+      calls.push('suspends')
+      return () => calls.push('resumes')
     },
   } as unknown as DistService
   let tries = 0
   const table = {
     renew: async () => {
-      said.push('renews')
+      calls.push('renews')
       if (++tries === 1) throw new Error('no quorum')
     },
   } as unknown as LocalTable
@@ -52,5 +52,5 @@ test('while its own routes are made again, a node does not say that it knows all
   const done = routes.renew(2)
   await world.run(2_000)
   await done
-  expect(said).toEqual(['doubts', 'renews', 'renews', 'is sure'])
+  expect(calls).toEqual(['suspends', 'renews', 'renews', 'resumes'])
 })

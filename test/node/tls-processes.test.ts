@@ -1,4 +1,4 @@
-/** A node as users start it, with real clients of which most are served by a TLS process. */
+/** Runs a real node with real clients, most of which are served by a TLS offload process. */
 import { readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -43,7 +43,7 @@ function heardBy(client: MqttClient): string[] {
   return heard
 }
 
-test('messages pass, and a signal to the whole group lets the node say goodbye to all', async () => {
+test('messages are delivered, and a signal to the process group disconnects all clients gracefully', async () => {
   const { calm, clients, pid, tlsPid } = await rush()
   const heard = clients.map(heardBy)
   await Promise.all(clients.map((client) => client.subscribeAsync('news', { qos: 2 })))
@@ -55,7 +55,7 @@ test('messages pass, and a signal to the whole group lets the node say goodbye t
   await vi.waitFor(() => expect(rssMib(tlsPid)).toBe(null), WAIT_MS)
 })
 
-test('where a TLS process is killed the wills of its clients are published, and the others go on', async () => {
+test('killing a TLS process publishes the wills of its clients and leaves other clients connected', async () => {
   const { calm, clients, offloaded, metric, tlsPid } = await rush()
   const wills = heardBy(calm)
   await calm.subscribeAsync('wills', { qos: 1 })

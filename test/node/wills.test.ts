@@ -14,7 +14,7 @@ import { startBroker } from '../support/broker.ts'
 const OWNER: WillOwner = { tenant: TENANT, inbox: 'c' as InboxId, user: null }
 const DEDUP = { publisher: OWNER.inbox, number: 1 }
 
-test('a will that its client may not publish any more is told of, and not published', async () => {
+test('a will that is no longer authorized is reported and not published', async () => {
   const told: unknown[] = []
   const published: string[] = []
   const router = {
@@ -35,7 +35,7 @@ test('a will that its client may not publish any more is told of, and not publis
   expect(told).toEqual(['will.published', 'publish.denied', ['not-authorized', 'c', 'alice/state'], 'will.published'])
 })
 
-test('a will that is tried again does not take the place of what its client has retained since', async () => {
+test('a retried will does not overwrite a message that its client has retained since', async () => {
   const ranges = new LocalRanges()
   const { client: retain } = ranges
   const router = { publishMessage: (_tenant: unknown, will: never) => retain.set(TENANT, will, NO_LIMITS) }
@@ -56,7 +56,7 @@ test('a will that is tried again does not take the place of what its client has 
   expect(await state()).toBe('online')
 })
 
-test('what is dropped is told of with its reason, but what its publisher has told; a group by the name that clients know', () => {
+test('drops are reported once with their reason, and a shared group by its name', () => {
   const told: unknown[] = []
   const events = { drop: (reason: string, ...[, client, , qos]: unknown[]) => told.push([reason, client, qos]) }
   const wills = new Wills({ nodes: null } as never, { events } as never, {} as never)
@@ -70,7 +70,7 @@ test('what is dropped is told of with its reason, but what its publisher has tol
   ])
 })
 
-test('a stop waits for the routes of sessions that have ended, but not for ever', async () => {
+test('a shutdown waits a bounded time for the route removals of ended sessions', async () => {
   const taken: (() => void)[] = []
   const routes = { removeEnded: () => new Promise<void>((resolve) => taken.push(resolve)) }
   let overdue = () => {}
@@ -107,7 +107,7 @@ test('a stop waits for the routes of sessions that have ended, but not for ever'
   expect(second()).toBe(true)
 })
 
-test('on a running node the wills of clients that are away follow the file of users', async () => {
+test('wills of offline clients are authorized against the current ACL', async () => {
   const path = join(temporaryFolder(), 'users.yml')
   const users = (rules: string) => `{ users: [], anonymous: allow, acl: { rules: [${rules}] } }`
   writeFileSync(path, users('{ allow: both, topics: "#" }'))

@@ -1,0 +1,65 @@
+/** Generates conf/*.yml and docs/configuration-reference.md from the schema. Run this file with `-u` to update them. */
+import { expect, test } from 'vitest'
+import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import type { GroupOption, MapOption, ScalarOption } from '../../src/base/options.ts'
+import { exampleFile } from '../../src/config/index.ts'
+import { INPUT_ROOT } from '../../src/config/input-schema.ts'
+import { isScalar } from '../../src/config/keys.ts'
+import { scalar } from '../../src/config/print.ts'
+import { isSecret } from '../../src/config/secrets.ts'
+import { markdownTable, markdownText } from './markdown.ts'
+
+const INTRODUCTION = `# Configuration reference
+
+<!-- This page is generated. Update it with: npx vitest run -u test/config/reference.test.ts -->
+
+Every configuration key, by section. [Configuration](configuration.md) explains the sources of a value, units, variables and secrets.
+The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and
+\`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice.`
+
+function typeOf(spec: ScalarOption): string {
+  if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
+  switch (spec.type) {
+    case 'boolean':
+      return 'boolean'
+    case 'integer': {
+      const unit = spec.unit === undefined || spec.unit === 'count' ? 'integer' : spec.unit
+      return `${unit}, ${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
+    }
+    case 'list':
+      return spec.choices ? describeAllowed(spec) : 'list'
+    case 'string':
+      return spec.allowed ?? (spec.path && !spec.keywords ? 'path' : 'string')
+    default:
+      return describeAllowed(spec)
+  }
+}
+
+function defaultOf(spec: ScalarOption): string {
+  if (spec.default === null) return spec.absent === undefined ? 'unset' : `unset: ${markdownText(spec.absent)}`
+  return `\`${spec.type === 'integer' ? formatInteger(spec, spec.default) : scalar(spec.default)}\``
+}
+
+function sections(key: string, spec: GroupOption | MapOption): string[] {
+  const path = spec.type === 'map' ? `${key}.NAME` : key
+  const options = Object.entries(spec.type === 'map' ? spec.entries : spec.options)
+  const rows = options.flatMap(([name, option]) =>
+    isScalar(option) ? [[`\`${name}\``, typeOf(option), defaultOf(option), markdownText(option.sentence)]] : [],
+  )
+  const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
+  return [
+    `${key.includes('.') ? '###' : '##'} ${path}`,
+    markdownText(spec.sentence) + (hasDefaults ? ` Default entries: \`${scalar(spec.default)}\`.` : ''),
+    ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'description'], rows)]),
+    ...options.flatMap(([name, option]) => (isScalar(option) ? [] : sections(`${path}.${name}`, option))),
+  ]
+}
+
+test('docs/configuration-reference.md is current', async () => {
+  const body = Object.entries(INPUT_ROOT.options).flatMap(([key, spec]) => sections(key, spec as GroupOption))
+  await expect(`${[INTRODUCTION, ...body].join('\n\n')}\n`).toMatchFileSnapshot('../../docs/configuration-reference.md')
+})
+
+test.each(['standalone', 'cluster'] as const)('conf/%s.yml is current', async (name) => {
+  await expect(exampleFile(name)).toMatchFileSnapshot(`../../conf/${name}.yml`)
+})
