@@ -1,2 +1,5 @@
-/** What Node.js is started with for a node, here and in the bench. The README says why; a test holds all start files to it. */
+/**
+ * The Node.js flags that a broker runs with, which make garbage collection less frequent. The local cluster and the
+ * benchmarks use this list, and a test checks that every deployment file has the same flags.
+ */
 export const NODE_FLAGS: readonly string[] = ['--max-semi-space-size=32', '--initial-heap-size=256']

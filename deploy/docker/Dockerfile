@@ -1,11 +1,11 @@
-# FlockMQ as an image, from the root of the repository: docker build -t flockmq -f deploy/docker/Dockerfile .
-# The version of Node.js that the tests run with. Debian, not Alpine: RocksDB needs glibc 2.34.
+# Build from the root of the repository: docker build -t flockmq -f deploy/docker/Dockerfile .
+# The tests run on this version of Node.js. The image is Debian rather than Alpine, because RocksDB needs glibc 2.34.
 ARG NODE_IMAGE=node:20-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /src
 COPY package.json package-lock.json ./
-# Every dependency brings its binaries in its package: no script of theirs runs, and none downloads anything.
+# Every dependency ships its binaries in its package, so no install script needs to run.
 RUN npm ci --ignore-scripts
 COPY tsconfig.json .build.js ./
 COPY src src
@@ -23,13 +23,12 @@ COPY conf conf
 COPY LICENSE ./
 RUN ln -s /opt/flockmq/build/main.js /usr/local/bin/flockmq \
     && install -d -o node -g node -m 0750 /var/lib/flockmq
-# uid and gid 1000, as a number so that Kubernetes can tell that it is not root.
+# The user is numeric so that Kubernetes can verify that it is not root.
 USER 1000:1000
 VOLUME /var/lib/flockmq
-# MQTT, MQTT over WebSocket, HTTP, gossip, rpc.
+# MQTT, MQTT over WebSocket, HTTP, gossip, RPC.
 EXPOSE 1883 8083 8091 7946/tcp 7946/udp 7947
-# The process lives. Whether it can serve is another question (/readyz): a cluster without a majority is not healed by
-# starting its nodes again.
+# Checks only that the process responds. It does not use /readyz, because restarting a node cannot restore a lost quorum.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["node", "-e", "fetch(`http://127.0.0.1:${process.env.FLOCKMQ_API_PORT ?? 8091}/healthz`).then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
 STOPSIGNAL SIGTERM

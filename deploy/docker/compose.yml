@@ -1,4 +1,4 @@
-# Three nodes behind haproxy on one machine: README.md beside this file has the steps.
+# Three nodes behind HAProxy on one machine. See docs/deployment.md for the steps.
 name: flockmq
 
 x-node: &node
@@ -9,7 +9,7 @@ x-node: &node
   command: [ start, -c, /etc/flockmq/flockmq.yml ]
   restart: unless-stopped
   init: true
-  # Longer than node.stopSecondsMax: leaders and clients move away before the process ends.
+  # Must exceed node.stopSecondsMax, so that the node can move its leaders and clients before it is killed.
   stop_grace_period: 20s
   read_only: true
   cap_drop: [ ALL ]
@@ -18,9 +18,9 @@ x-node: &node
     nofile: 200000
 
 x-environment: &environment
-  # One secret for gossip and links, one token for the HTTP side; `.env` beside this file is read by compose.
-  FLOCKMQ_CLUSTER_SECRET: ${FLOCKMQ_CLUSTER_SECRET:?set it in .env, see README.md}
-  FLOCKMQ_API_TOKEN: ${FLOCKMQ_API_TOKEN:?set it in .env, see README.md}
+  # Compose reads the cluster secret and the API token from the file .env in this directory.
+  FLOCKMQ_CLUSTER_SECRET: ${FLOCKMQ_CLUSTER_SECRET:?set it in .env, see docs/deployment.md}
+  FLOCKMQ_API_TOKEN: ${FLOCKMQ_API_TOKEN:?set it in .env, see docs/deployment.md}
 
 # The nodes mount this directory, not single files. `flockmq passwd` replaces users.yml, and a container with a
 # single-file mount would keep the old file, including deleted users.

@@ -1,5 +1,5 @@
-# One of three nodes behind haproxy: the same file in each container. Names and secrets come from the environment
-# (compose.yml). Keys that are not here have their defaults: conf/cluster.yml shows all.
+# The configuration of all three nodes behind HAProxy. Node names and secrets come from the environment in compose.yml.
+# conf/cluster.yml lists the other keys with their defaults.
 cluster:
   host: 0.0.0.0
   seeds: [ node-1:7946, node-2:7946, node-3:7946 ]
@@ -8,7 +8,7 @@ mqtt:
   listeners:
     tcp:
       host: 0.0.0.0
-      # Only haproxy reaches these ports, and it says in a header who the client is.
+      # Only HAProxy reaches these ports. It sends each client's address in a PROXY protocol header.
       proxyProtocol: required
     ws:
       host: 0.0.0.0

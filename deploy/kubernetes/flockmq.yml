@@ -1,4 +1,4 @@
-# Three nodes as a StatefulSet: README.md beside this file has the steps. The secret `flockmq` is made by hand.
+# A StatefulSet of three nodes. Create the Secret `flockmq` first: see docs/deployment.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,12 +6,12 @@ metadata:
   labels: { app.kubernetes.io/name: flockmq }
 data:
   flockmq.yml: |
-    # Names, addresses and secrets come from the environment of the container.
+    # The node's name, address and secrets come from the container's environment.
     cluster:
       host: 0.0.0.0
-      # The headless service: one name for the addresses of all pods, ready or not.
+      # The headless service resolves to the addresses of all pods, including those that are not ready.
       seeds: [ "flockmq-nodes:7946" ]
-      # The first time, all three found the cluster together. It stays 3 when replicas are added later.
+      # The cluster first forms when three nodes see each other. Leave this at 3 when you add pods.
       expect: 3
     mqtt:
       listeners:
@@ -27,7 +27,7 @@ data:
     log:
       format: json
 ---
-# How the nodes find each other. Ready or not: they must meet before they can be ready.
+# Nodes discover each other through this service. It includes unready pods, because a node must join before it is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ spec:
     - { name: gossip-tcp, port: 7946, targetPort: gossip-tcp, protocol: TCP }
     - { name: rpc, port: 7947, targetPort: rpc, protocol: TCP }
 ---
-# Where clients connect: to nodes that are ready. `type: LoadBalancer` opens it to the world.
+# Clients connect to ready nodes through this service. Use `type: LoadBalancer` to expose it outside Kubernetes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -55,7 +55,7 @@ spec:
     - { name: mqtt, port: 1883, targetPort: mqtt, protocol: TCP }
     - { name: ws, port: 8083, targetPort: ws, protocol: TCP }
 ---
-# For operators and monitoring; any node answers for the whole cluster.
+# The HTTP API, for operators and monitoring. Any node answers for the whole cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -66,7 +66,7 @@ spec:
   ports:
     - { name: api, port: 8091, targetPort: api, protocol: TCP }
 ---
-# Of three nodes one at a time: two are a majority.
+# Evict one pod at a time, because a range with three replicas needs two for its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -77,7 +77,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: flockmq }
 ---
-# Between nodes talk nodes alone.
+# Only FlockMQ pods may reach the gossip and RPC ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -108,11 +108,11 @@ metadata:
 spec:
   serviceName: flockmq-nodes
   replicas: 3
-  # All at once: none of them can be ready before it sees the others.
+  # Start all pods together, because none can become ready before it sees the others.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # A node that came back catches up before the next one goes.
+  # Gives a restarted node time to catch up before the next one is stopped.
   minReadySeconds: 15
   selector:
     matchLabels: { app.kubernetes.io/name: flockmq }
@@ -120,10 +120,10 @@ spec:
     metadata:
       labels: { app.kubernetes.io/name: flockmq }
     spec:
-      # The variables of services would begin with FLOCKMQ_, which are configuration: unknown ones stop the start.
+      # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # preStop, then node.stopSecondsMax, and some more.
+      # Must exceed the preStop hook (25 s) plus node.stopSecondsMax.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -134,7 +134,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine fall together, and with them the majority.
+          # One pod per machine. Otherwise a single machine failure could take two replicas, and with them the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -167,12 +167,12 @@ spec:
             - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
             - { name: gossip-udp, containerPort: 7946, protocol: UDP }
             - { name: rpc, containerPort: 7947, protocol: TCP }
-          # Reading back what is stored may take long after a crash: five minutes.
+          # Allows five minutes to start, because recovering the database after a crash can be slow.
           startupProbe:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 5
             failureThreshold: 60
-          # The process answers. Never /readyz: nodes without a majority are not helped by a restart.
+          # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
           livenessProbe:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 10
@@ -185,12 +185,12 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Services take the pod out first; then leaders and clients move to the other nodes, at a bounded rate. SIGTERM ends
-              # the connections that are left. A drain that fails, as when all pods go, holds nothing up.
+              # Waits for the services to remove the pod, then moves leaders and clients to other nodes at a limited rate. SIGTERM
+              # closes the remaining connections. A failed drain, as when all pods stop together, does not block termination.
               exec: { command: [ sh, -c, "sleep 5; timeout 20 flockmq drain -c /etc/flockmq/flockmq.yml; true" ] }
           resources:
             requests: { cpu: "1", memory: 2Gi }
-            # The node takes no connections above three quarters of it.
+            # The node refuses new connections above 75 % of this limit.
             limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false

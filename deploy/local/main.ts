@@ -1,4 +1,4 @@
-/** `npm run cluster`: nodes of one cluster on this machine, in one terminal. */
+/** `npm run cluster`: runs a cluster on this machine, with the logs of all nodes in one terminal. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -8,7 +8,7 @@ import { Command, InvalidArgumentError } from 'commander'
 import { type Ended, NodeProcess } from './node-process.ts'
 import { BASE_PORT_MAX, howToConnect, MQTT_PORT, NODES_MAX, planNodes } from './plan.ts'
 
-interface Given {
+interface Flags {
   basePort: number
   data?: string
   set: string[]
@@ -16,20 +16,30 @@ interface Given {
 }
 
 const COLORS = ['cyan', 'yellow', 'green', 'magenta', 'blue', 'red', 'white', 'gray'] as const
-const LOOK_MS = 100
+const POLL_MS = 100
 
 const program = new Command('npm run cluster --')
-  .description('Run a cluster of nodes on this machine until Ctrl-C, with the log of each behind its name.')
-  .argument('[nodes]', 'how many', integer(1, NODES_MAX), 3)
-  .option('--base-port <port>', 'for MQTT of the first node; all other ports move along', port(), MQTT_PORT)
-  .option('--data <folder>', 'keeps their state, for the next run; without it, it is gone at the end')
-  .option('--set <key=value>', 'a setting of all nodes; may be repeated', (value, all: string[]) => [...all, value], [])
-  .option('--keep-going', 'go on with the others when a node dies')
+  .description('Run a cluster on this machine until Ctrl-C. Each log line is prefixed with the name of its node.')
+  .argument('[nodes]', 'number of nodes', integer(1, NODES_MAX), 3)
+  .option(
+    '--base-port <port>',
+    'MQTT port of the first node; all other ports shift by the same amount',
+    port(),
+    MQTT_PORT,
+  )
+  .option('--data <folder>', 'directory that keeps the data between runs (default: a temporary directory)')
+  .option(
+    '--set <key=value>',
+    'set a configuration key on all nodes; may be repeated',
+    (value, all: string[]) => [...all, value],
+    [],
+  )
+  .option('--keep-going', 'keep the other nodes running when one exits')
   .addHelpText(
     'after',
     `
-Node i listens on 1883+i (MQTT), 8083+i (WebSocket), 8091+i (HTTP), and for the others on 7946+2i and 7947+2i, i from 0.
-The end is 0 after Ctrl-C or SIGTERM, 1 where a node died or did not stop by itself. A second Ctrl-C kills them.
+Counting from 0, node i listens on 1883+i (MQTT), 8083+i (WebSocket), 8091+i (HTTP), 7946+2i (gossip) and 7947+2i (RPC).
+The exit code is 0 after Ctrl-C or SIGTERM, and 1 if a node died or had to be killed. A second Ctrl-C kills the nodes.
 
 Examples:
   npm run cluster -- 3
@@ -38,33 +48,33 @@ Examples:
   .parse()
 
 const [nodes] = program.processedArgs as [number]
-const { basePort, data, set: settings, keepGoing = false } = program.opts<Given>()
+const { basePort, data, set: settings, keepGoing = false } = program.opts<Flags>()
 const folder = data === undefined ? mkdtempSync(join(tmpdir(), 'flockmq-cluster-')) : resolve(data)
 const plans = planNodes({ nodes, basePort, data: folder, settings })
-/** Asked for where a setting gives it to the nodes. */
+/** The API token for readiness checks, if one was passed with `--set`. */
 const token = settings.findLast((setting) => setting.startsWith('api.token='))?.slice('api.token='.length) ?? null
 
 const width = plans.at(-1)!.name.length
-const say = (text: string) => process.stdout.write(`${''.padEnd(width)} | ${text}\n`)
+const print = (text: string) => process.stdout.write(`${''.padEnd(width)} | ${text}\n`)
 const running = new Map<string, NodeProcess>()
-/** Signals until now; the end of the run counts as one. */
+/** Number of stop signals received. A shutdown for any other reason counts as one. */
 let stops = 0
 let failed = false
 
-const stopAsked = new Promise<void>((stop) => {
+const stopRequested = new Promise<void>((stop) => {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
       if (++stops > 1) for (const node of running.values()) node.kill('SIGKILL')
       stop()
     })
   }
-  // A SIGTERM for npm ends npm and its shell, and does not reach this process.
+  // A SIGTERM sent to npm does not reach this process, so also stop when the parent process exits.
   const parent = process.ppid
-  setInterval(() => process.ppid !== parent && stop(), LOOK_MS).unref()
+  setInterval(() => process.ppid !== parent && stop(), POLL_MS).unref()
 })
-// Who reads the logs may be gone before the nodes are.
+// Ignore EPIPE: the process that reads the logs may exit before the nodes have stopped.
 process.stdout.on('error', () => {})
-// Whatever ends this process: no node goes on without it.
+// Kill any remaining nodes when this process exits, so that none is orphaned.
 process.on('exit', () => {
   for (const node of running.values()) node.kill('SIGKILL')
 })
@@ -89,34 +99,34 @@ async function run(): Promise<number> {
       if (stops === 0 && (!keepGoing || running.size === 0)) endOne()
     })
   })
-  void tellWhenReady(startedMs)
-  await Promise.race([stopAsked, oneDied])
+  void announceWhenReady(startedMs)
+  await Promise.race([stopRequested, oneDied])
   await stopAll()
   return failed ? 1 : 0
 }
 
 function died({ name, how }: Ended): void {
   failed = true
-  say(`${name} ended (${how})${keepGoing && running.size > 0 ? '; the others go on' : ''}`)
+  print(`${name} ended (${how})${keepGoing && running.size > 0 ? '; the other nodes keep running' : ''}`)
 }
 
-async function tellWhenReady(startedMs: number): Promise<void> {
+async function announceWhenReady(startedMs: number): Promise<void> {
   for (let ready = false; !ready; ) {
-    await delay(LOOK_MS)
+    await delay(POLL_MS)
     if (stops > 0 || running.size === 0) return
-    const answers = await Promise.all([...running.values()].map((node) => node.isReady(running.size, token)))
-    ready = answers.every(Boolean)
+    const results = await Promise.all([...running.values()].map((node) => node.isReady(running.size, token)))
+    ready = results.every(Boolean)
   }
   const seconds = ((performance.now() - startedMs) / 1_000).toFixed(1)
-  say(`ready: ${running.size} nodes in ${seconds} s, state in ${folder}`)
-  for (const line of howToConnect(plans)) say(line)
+  print(`ready: ${running.size} nodes in ${seconds} s, state in ${folder}`)
+  for (const line of howToConnect(plans)) print(line)
 }
 
-/** The first one, which the others were started with, last. */
+/** Stops the nodes one at a time in reverse order, so that the seed node stops last. */
 async function stopAll(): Promise<void> {
   stops = Math.max(stops, 1)
   for (const node of [...running.values()].reverse()) {
-    say(`stopping ${node.plan.name}`)
+    print(`stopping ${node.plan.name}`)
     node.kill('SIGTERM')
     await node.ended
   }

@@ -1,17 +1,17 @@
-/** One node as a child process: what it prints, whether it serves, its end. */
+/** Runs one node as a child process, and reports its output, readiness and exit. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../node-flags.ts'
 import type { NodePlan } from './plan.ts'
 
-/** Seen from build/dev/deploy/local. */
+/** The built `flockmq` command, relative to this file's compiled location in build/dev/deploy/local. */
 const PROGRAM = fileURLToPath(new URL('../../../main.js', import.meta.url))
-const ASK_MS_MAX = 2_000
+const REQUEST_MS_MAX = 2_000
 
 export interface Ended {
   name: string
-  /** Such as `exit code 1`. */
+  /** How the process ended, such as `exit code 1` or `SIGKILL`. */
   how: string
   failed: boolean
 }
@@ -24,7 +24,7 @@ export class NodeProcess {
   /** @param line is called with each line that the node prints */
   constructor(plan: NodePlan, line: (text: string) => void) {
     this.plan = plan
-    // In a process group of its own: Ctrl-C reaches only the caller, which stops the nodes one after the other.
+    // The node gets its own process group, so Ctrl-C reaches only the parent, which stops the nodes one at a time.
     this.#child = spawn(process.execPath, [...NODE_FLAGS, PROGRAM, ...plan.args], {
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -45,10 +45,10 @@ export class NodeProcess {
     if (this.#child.exitCode === null && this.#child.signalCode === null) this.#child.kill(signal)
   }
 
-  /** It serves, and sees that many nodes alive. What does not answer is not ready. */
+  /** Whether the node is ready and sees at least `nodes` live members. False if it does not respond. */
   async isReady(nodes: number, token: string | null): Promise<boolean> {
     const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }
-    const options = { headers, signal: AbortSignal.timeout(ASK_MS_MAX) }
+    const options = { headers, signal: AbortSignal.timeout(REQUEST_MS_MAX) }
     try {
       const response = await fetch(`http://127.0.0.1:${this.plan.api}/api/v1/status`, options)
       const { health, cluster } = (await response.json()) as { health: { ready: boolean }; cluster: { alive: number } }

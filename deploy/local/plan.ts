@@ -1,13 +1,13 @@
-/** A cluster on one machine, before anything is started: names, ports, folders and command lines of its nodes. */
+/** Computes the names, ports, data directories and command lines of the nodes of a local cluster. */
 import { join } from 'node:path'
 
-export interface Asked {
+export interface ClusterOptions {
   nodes: number
-  /** Port for MQTT of the first node; all other ports are moved by as much as this one. */
+  /** MQTT port of the first node. All other ports are shifted from their defaults by the same amount. */
   basePort: number
-  /** One folder below it for each node. */
+  /** Parent directory of the nodes' data directories. */
   data: string
-  /** As `flockmq start --set` takes them, for all nodes. */
+  /** `key=value` pairs that are passed to every node with `--set`. */
   settings: readonly string[]
 }
 
@@ -17,32 +17,32 @@ export interface NodePlan {
   ws: number
   api: number
   data: string
-  /** Of the command line `flockmq`. */
+  /** Arguments of the `flockmq` command that starts this node. */
   args: readonly string[]
 }
 
-/** As the configuration has them. */
+/** The broker's default MQTT port. `FIRST` has the defaults of the other ports. */
 export const MQTT_PORT = 1883
 const FIRST = { ws: 8083, api: 8091, gossip: 7946, rpc: 7947 }
-/** The ninth node's WebSocket port would be the first one's HTTP port. */
+/** Maximum cluster size. A ninth node's WebSocket port would collide with the first node's HTTP port. */
 export const NODES_MAX = FIRST.api - FIRST.ws
 const PORT_MAX = 65_535
 export const BASE_PORT_MAX = PORT_MAX - (FIRST.api + NODES_MAX - 1 - MQTT_PORT)
 
-/** The first node founds the cluster, the others ask it. */
-export function planNodes({ nodes, basePort, data, settings }: Asked): NodePlan[] {
-  const moved = basePort - MQTT_PORT
-  const seed = ['--seed', `127.0.0.1:${FIRST.gossip + moved}`]
+/** Plans the nodes. The first one founds the cluster, and the others use it as their seed. */
+export function planNodes({ nodes, basePort, data, settings }: ClusterOptions): NodePlan[] {
+  const offset = basePort - MQTT_PORT
+  const seed = ['--seed', `127.0.0.1:${FIRST.gossip + offset}`]
   return Array.from({ length: nodes }, (_, i) => {
     const name = `n${i + 1}`
-    const ports = { mqtt: basePort + i, ws: FIRST.ws + moved + i, api: FIRST.api + moved + i }
+    const ports = { mqtt: basePort + i, ws: FIRST.ws + offset + i, api: FIRST.api + offset + i }
     const own = [
       `node.name=${name}`,
       `mqtt.listeners.tcp.port=${ports.mqtt}`,
       `mqtt.listeners.ws.port=${ports.ws}`,
       `api.port=${ports.api}`,
-      `cluster.port=${FIRST.gossip + moved + 2 * i}`,
-      `rpc.port=${FIRST.rpc + moved + 2 * i}`,
+      `cluster.port=${FIRST.gossip + offset + 2 * i}`,
+      `rpc.port=${FIRST.rpc + offset + 2 * i}`,
     ]
     const folder = join(data, name)
     const sets = [...own, ...settings].flatMap((setting) => ['--set', setting])
@@ -52,14 +52,14 @@ export function planNodes({ nodes, basePort, data, settings }: Asked): NodePlan[
 
 /** Every port that the nodes listen on. */
 export function portsOf(basePort: number, nodes: number): number[] {
-  const moved = basePort - MQTT_PORT
+  const offset = basePort - MQTT_PORT
   return Array.from({ length: nodes }, (_, i) => [
-    ...[basePort + i, FIRST.ws + moved + i, FIRST.api + moved + i],
-    ...[FIRST.gossip + moved + 2 * i, FIRST.rpc + moved + 2 * i],
+    ...[basePort + i, FIRST.ws + offset + i, FIRST.api + offset + i],
+    ...[FIRST.gossip + offset + 2 * i, FIRST.rpc + offset + 2 * i],
   ]).flat()
 }
 
-/** What a user can do with a cluster that is ready. */
+/** The addresses and example commands that are printed when the cluster is ready. */
 export function howToConnect(nodes: readonly NodePlan[]): string[] {
   const first = nodes[0]!
   const last = nodes.at(-1)!

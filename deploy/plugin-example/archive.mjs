@@ -1,9 +1,9 @@
 // @ts-check
 /**
- * An example of a plugin: keeps messages in a file, one line of JSON each.
+ * Example plugin that appends messages to a file, one line of JSON each.
  *
- * A sub-broker takes messages for receivers that are no MQTT clients. This one has a single receiver, the file; yours may have
- * one for each table of a database, and routes that come and go with them.
+ * A sub-broker delivers messages to receivers that are not MQTT clients. This one has a single receiver, the file. Yours
+ * could have one receiver per database table, and add and remove routes while it runs.
  */
 import { open } from 'node:fs/promises'
 import { env } from 'node:process'
@@ -11,7 +11,7 @@ import { env } from 'node:process'
 /** @import { Delivery, PluginContext, SubBrokerPlugin } from 'flockmq/plugin' */
 
 /**
- * Opens the file before any client is served: where that fails, the broker does not start.
+ * Creates the plugin and opens the archive file. If this function throws, the broker does not start.
  * @param {PluginContext} context
  * @returns {Promise<SubBrokerPlugin>}
  */
@@ -20,7 +20,7 @@ export default async function archive({ logger }) {
   const file = await open(ARCHIVE_FILE, 'a')
   return {
     name: 'archive',
-    // Publishers of QoS 1 and 2 are answered when their message is on disk.
+    // The broker acknowledges a QoS 1 or 2 publish only after `deliver` has stored it.
     acknowledges: true,
 
     async start(receivers) {
@@ -28,7 +28,7 @@ export default async function archive({ logger }) {
       logger.info({ file: ARCHIVE_FILE, filter: ARCHIVE_FILTER }, 'Archiving messages')
     },
 
-    // Many messages at a time, so that they share one write and one sync. A throw tells the publishers to send them again.
+    // Messages arrive in batches, which share one write and one sync. If this throws, the publishers must send them again.
     async deliver(deliveries) {
       await file.appendFile(deliveries.map(toLine).join(''))
       await file.datasync()

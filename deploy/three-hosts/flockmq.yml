@@ -1,24 +1,24 @@
-# /etc/flockmq/flockmq.yml on alpha, beta and gamma: the same file on each. README.md beside this file has the steps.
-# Secrets come from the environment (/etc/flockmq/secrets.env). Keys that are not here have their defaults.
+# Install this file as /etc/flockmq/flockmq.yml on each of the three hosts. See docs/deployment.md for the steps.
+# Secrets come from the environment (/etc/flockmq/secrets.env). Omitted keys have their defaults.
 node:
   data: /var/lib/flockmq
-  # Where the hosts do not fail together, say so on each: --set node.zone=..., or FLOCKMQ_NODE_ZONE in secrets.env.
+  # If the hosts are in different racks or zones, set this on each host, for example with FLOCKMQ_NODE_ZONE in secrets.env.
   #zone: rack-1
 cluster:
   name: production
-  # For the other nodes, on all addresses. Where a host has several, name the one that the others reach: cluster.advertise.
+  # Listen for other nodes on all addresses. If a host has several, set cluster.advertise to the one that they can reach.
   host: 0.0.0.0
   seeds: [ alpha.example.net:7946, beta.example.net:7946, gamma.example.net:7946 ]
-  # The first time, all three found the cluster together. It stays 3 when nodes are added later.
+  # The cluster first forms when three nodes see each other. Leave this at 3 when you add nodes.
   expect: 3
 mqtt:
   listeners:
-    # Passwords are readable on the way: for networks that are yours. `enabled: false` turns it off.
+    # Passwords travel in clear text on this listener. On an untrusted network, disable it with `enabled: false`.
     tcp:
       host: 0.0.0.0
     ws:
       enabled: false
-    # For all others, once there are certificates; changed files are read again without a restart.
+    # Uncomment this listener once you have certificates. Changed files are reloaded without a restart.
     #tls:
     #  type: tls
     #  host: 0.0.0.0
@@ -27,12 +27,12 @@ mqtt:
     #    cert: /etc/flockmq/server.pem
     #    key: /etc/flockmq/server-key.pem
 api:
-  # For your monitoring: /healthz and /readyz are open, everything else asks for api.token.
+  # Listen on all addresses for monitoring. /healthz and /readyz need no token; /metrics and /api/v1 need api.token.
   host: 0.0.0.0
 plugins:
   auth: file
   authFile:
-    # Written by `flockmq passwd`, with permissions as in conf/users.example.yml; the same on each host.
+    # Create this file with `flockmq passwd` and copy it to each host. conf/users.example.yml shows how to add an ACL.
     path: /etc/flockmq/users.yml
 log:
   format: json

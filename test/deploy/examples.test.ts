@@ -7,6 +7,7 @@ import {
   configOf,
   type Document,
   type Environment,
+  guideSection,
   kubernetesFile,
   manifests,
   podEnvironment,
@@ -33,7 +34,7 @@ const files: [string, () => string, Environment][] = [
 describe.each(files)('the configuration of %s', (_name, fileOf, environment) => {
   const check = async (env: Environment) => runCli(['config', 'check', '-c', fileOf(), '--no-files'], { env })
 
-  test('is valid with the secrets that it asks for, and not without', async () => {
+  test('is valid with its secrets, and invalid without the cluster secret', async () => {
     const secrets = { FLOCKMQ_CLUSTER_SECRET: 'c'.repeat(32), FLOCKMQ_API_TOKEN: 't'.repeat(32) }
     expect(await check({ ...environment, ...secrets })).toMatchObject({ code: 0, stderr: '' })
     const { FLOCKMQ_CLUSTER_SECRET: _, ...without } = environment
@@ -42,7 +43,7 @@ describe.each(files)('the configuration of %s', (_name, fileOf, environment) => 
     expect(refused.stderr).toContain('cluster.secret')
   })
 
-  test('is for three nodes that clients reach from elsewhere, with passwords', () => {
+  test('describes three nodes that accept remote clients with passwords', () => {
     const { cluster, mqtt, api, plugins, dist, inbox, retain } = configOf(fileOf(), environment)
     expect(cluster).toMatchObject({ host: '0.0.0.0', expect: 3, insecure: false, secret: ['gossip'] })
     expect(cluster.seeds.length).toBeGreaterThan(0)
@@ -53,7 +54,7 @@ describe.each(files)('the configuration of %s', (_name, fileOf, environment) => 
   })
 })
 
-test('what is commented out in the example for three hosts is right as well', () => {
+test('the commented-out keys in the three-hosts example are valid', () => {
   const text = textOf('three-hosts/flockmq.yml')
   const taken = text.replaceAll(/^(\s+)#(\w+:|\s+\w+:)/gm, '$1$2')
   expect(taken.match(/\n/g)).toHaveLength(text.match(/\n/g)!.length)
@@ -68,7 +69,7 @@ describe('docker', () => {
   const config = configOf('deploy/docker/flockmq.yml', SECRETS)
   const nodes = Object.keys(compose.services).filter((name) => name.startsWith('node-'))
 
-  test('the nodes of compose.yml are the seeds, and the servers of haproxy', () => {
+  test('compose.yml, the seeds and haproxy.cfg name the same nodes', () => {
     expect(nodes).toHaveLength(config.cluster.expect!)
     expect(config.cluster.seeds).toEqual(nodes.map((name) => `${name}:${config.cluster.port}`))
     const { tcp, ws } = config.mqtt.listeners
@@ -78,7 +79,7 @@ describe('docker', () => {
     )
   })
 
-  test('haproxy asks the HTTP port, and sends the header that the listeners ask for', () => {
+  test('HAProxy checks the API port, and sends the PROXY header that the listeners require', () => {
     const defaults = textOf('docker/haproxy.cfg').match(/^ +default-server .*/gm)!
     expect(defaults).toHaveLength(2)
     for (const line of defaults) expect(line).toMatch(new RegExp(` port ${config.api.port} .*send-proxy-v2`))
@@ -87,14 +88,14 @@ describe('docker', () => {
     expect(compose.services.haproxy.ports).toEqual(bound)
   })
 
-  test('what the nodes get is there, or the README says how it is made', () => {
-    const readme = textOf('docker/README.md')
+  test('every mounted volume exists, and the manual shows how to set each secret', () => {
+    const guide = guideSection('Docker Compose')
     for (const name of nodes) {
       const { environment, volumes, stop_grace_period: grace, read_only: readOnly } = compose.services[name]
       expect(environment.FLOCKMQ_NODE_NAME).toBe(name)
       for (const variable of Object.keys(SECRETS)) {
         expect(environment[variable]).toContain(`\${${variable}:?`)
-        expect(readme).toContain(`${variable}=`)
+        expect(guide).toContain(`${variable}=`)
       }
       expect(seconds(grace)).toBeGreaterThan(config.node.stopSecondsMax)
       expect(readOnly).toBe(true)
@@ -108,7 +109,7 @@ describe('docker', () => {
 
   test('the nodes see a replaced users file: it is in a mounted directory', () => {
     const { path } = config.plugins.authFile
-    expect(textOf('docker/README.md')).toContain(`passwd ${basename(path!)}`)
+    expect(guideSection('Docker Compose')).toContain(`passwd ${basename(path!)}`)
     for (const name of nodes) {
       const targets = (compose.services[name].volumes as string[]).map((volume) => volume.split(':')[1])
       expect(targets).toContain(dirname(path!))
@@ -116,7 +117,7 @@ describe('docker', () => {
     }
   })
 
-  test('the image is built from files that are there and let in, and opens the ports in use', () => {
+  test('the image copies only files that are in the build context, and exposes the configured ports', () => {
     const dockerfile = textOf('docker/Dockerfile')
     const ignored = readFileSync('.dockerignore', 'utf8').split('\n')
     for (const [, sources] of dockerfile.matchAll(/^COPY (?!--from)(.+) \S+$/gm)) {
@@ -142,7 +143,7 @@ describe('kubernetes', () => {
   const container = pod.containers[0]
   const config = configOf(kubernetesFile(), podEnvironment(FILLED))
 
-  test('every selector chooses the pods', () => {
+  test('every selector matches the pods', () => {
     const { labels } = spec.template.metadata
     const chosen = [
       spec.selector.matchLabels,
@@ -157,7 +158,7 @@ describe('kubernetes', () => {
     expect(chosen.every((selector) => Object.keys(selector).length > 0)).toBe(true)
   })
 
-  test('the ports of the container are those of the configuration, and services lead to them', () => {
+  test('the container, the services and the network policy use the configured ports', () => {
     const ports = container.ports as Document[]
     const numbers = [...new Set(ports.map(({ containerPort }) => containerPort))].sort()
     expect(numbers).toEqual(portsOf(kubernetesFile(), podEnvironment(FILLED)))
@@ -182,7 +183,7 @@ describe('kubernetes', () => {
     expect(spec.podManagementPolicy).toBe('Parallel')
   })
 
-  test('what is mounted is there; the data folder is on the volume', () => {
+  test('every mount has a volume, and the data directory is on the persistent one', () => {
     const claims = (spec.volumeClaimTemplates as Document[]).map(({ metadata }) => metadata.name)
     const volumes = new Map<string, Document>((pod.volumes as Document[]).map((volume) => [volume.name, volume]))
     const mounts = container.volumeMounts as Document[]
@@ -193,13 +194,13 @@ describe('kubernetes', () => {
     const secret = mounts.find(({ name }) => name === 'secret').mountPath
     const users = volumes.get('secret').secret.items[0]
     expect(config.plugins.authFile.path).toBe(`${secret}/${users.path}`)
-    const readme = textOf('kubernetes/README.md')
-    expect(readme).toContain(`create secret generic ${volumes.get('secret').secret.secretName}`)
-    for (const key of [users.key, ...secretKeys()]) expect(readme).toContain(`${key}=`)
+    const guide = guideSection('Kubernetes')
+    expect(guide).toContain(`create secret generic ${volumes.get('secret').secret.secretName}`)
+    for (const key of [users.key, ...secretKeys()]) expect(guide).toContain(`${key}=`)
     expect(mounts.find(({ name }) => name === 'config').mountPath).toBe(container.args[2])
   })
 
-  test('a pod that ends has the time that it takes; no variables of services are taken for configuration', () => {
+  test('the grace period covers the drain and the stop, service links are off, and the probes use the right paths', () => {
     const script = /^sleep (\d+); timeout (\d+) flockmq drain -c (\S+); true$/
     const [, sleep, drain, file] = script.exec(container.lifecycle.preStop.exec.command[2])!
     expect(file).toBe(container.args[2])
@@ -224,7 +225,7 @@ describe('kubernetes', () => {
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0
 
-test('where its tools are left out, a build takes nothing of the program away', () => {
+test('a build without the development dependencies fails before it deletes the installed program', () => {
   const installed = writtenAs('build', '')
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8'))
   expect(spawnSync(scripts.build, { cwd: dirname(installed), shell: true }).status).not.toBe(0)
@@ -235,38 +236,41 @@ describe('systemd', () => {
   const unit = textOf('systemd/flockmq.service')
   const lines = (name: string) => [...unit.matchAll(new RegExp(`^${name}=(.*)$`, 'gm'))].map(([, value]) => value!)
 
-  test('a stop has the time that it takes', () => {
+  test('the stop timeouts exceed node.stopSecondsMax', () => {
     const { node } = configOf('deploy/three-hosts/flockmq.yml', SECRETS)
     const waits = Number(/--timeout (\d+)$/.exec(lines('ExecStop')[0]!)![1])
     expect(waits).toBeGreaterThan(node.stopSecondsMax)
     expect(Number(lines('TimeoutStopSec')[0])).toBeGreaterThan(waits)
   })
 
-  test('its command line is one that flockmq knows', async () => {
+  test('the start command is valid, and a configuration error prevents a restart', async () => {
     const args = lines('ExecStart')[0]!.split('/opt/flockmq/build/main.js ')[1]!.split(' ')
     expect(args).toEqual(['start', '-c', '/etc/flockmq/flockmq.yml'])
     expect(lines('RestartPreventExitStatus')).toEqual(['2'])
     expect(await runCli(['start', '-c', '/nonexistent/flockmq.yml'])).toMatchObject({ code: 2 })
   })
 
-  test.skipIf(!hasSystemd)('systemd finds no mistake in it, and little that it may (skipped without systemd)', () => {
-    // Programs must be where they are said to be; this one is here.
-    const file = writtenAs('flockmq.service', unit.replaceAll('/usr/bin/node', process.execPath))
-    const { status, said } = run('verify', file)
-    // Units of this machine have mistakes of their own.
-    expect(said.split('\n').filter((line) => line.includes('flockmq'))).toEqual([])
-    expect(status).toBe(0)
-    expect(run('security', '--offline=true', '--threshold=15', file).status).toBe(0)
-    expect(run('security', '--offline=true', '--threshold=5', file).status).not.toBe(0)
-  })
+  test.skipIf(!hasSystemd)(
+    'systemd-analyze accepts the unit and rates it as hardened (skipped without systemd)',
+    () => {
+      // systemd-analyze requires the executable to exist, so use this machine's Node.js.
+      const file = writtenAs('flockmq.service', unit.replaceAll('/usr/bin/node', process.execPath))
+      const { status, output } = run('verify', file)
+      // Ignore messages about other units on this machine.
+      expect(output.split('\n').filter((line) => line.includes('flockmq'))).toEqual([])
+      expect(status).toBe(0)
+      expect(run('security', '--offline=true', '--threshold=15', file).status).toBe(0)
+      expect(run('security', '--offline=true', '--threshold=5', file).status).not.toBe(0)
+    },
+  )
 
-  function run(...args: string[]): { status: number | null; said: string } {
+  function run(...args: string[]): { status: number | null; output: string } {
     const { status, stderr } = spawnSync('systemd-analyze', args, { encoding: 'utf8' })
-    return { status, said: stderr }
+    return { status, output: stderr }
   }
 })
 
-/** All that a node listens on. */
+/** All ports that a node with this configuration listens on. */
 function portsOf(file: string, environment: Environment): number[] {
   const { mqtt, api, cluster, rpc } = configOf(file, environment)
   return [...Object.values(mqtt.listeners).map(({ port }) => port), api.port, cluster.port, rpc.port].sort()

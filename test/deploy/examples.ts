@@ -1,24 +1,32 @@
-/** The example configurations of deploy/, as their programs would see them. */
+/** Loads the example configurations in deploy/ for the tests. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
 import { type Config, loadConfig } from '../../src/config/index.ts'
 
-/** What every one of them wants from the environment. */
+/** The environment variables that every example requires. */
 export const SECRETS = { FLOCKMQ_CLUSTER_SECRET: 'gossip', FLOCKMQ_API_TOKEN: 'token' }
 
 export type Environment = Record<string, string>
 
-// Documents of other programs have the shape that those document.
+// A parsed Compose or Kubernetes document, whose schema this project does not define.
 // biome-ignore lint/suspicious/noExplicitAny: their schemas are not ours
 export type Document = any
 
 export const textOf = (path: string): string => readFileSync(join('deploy', path), 'utf8')
 
+/** The section of docs/deployment.md under the given second-level heading. */
+export function guideSection(heading: string): string {
+  const sections = readFileSync('docs/deployment.md', 'utf8').split(/^## /m)
+  const section = sections.find((text) => text.startsWith(`${heading}\n`))
+  if (section === undefined) throw new Error(`docs/deployment.md has no section "${heading}"`)
+  return section
+}
+
 export const yamlOf = (path: string): Document => parse(textOf(path), { merge: true })
 
-/** The manifests, by kind and name. */
+/** The Kubernetes manifests, keyed by `kind/name`. */
 export function manifests(): Map<string, Document> {
   const documents = parseAllDocuments(textOf('kubernetes/flockmq.yml')).map((document): Document => {
     if (document.errors.length > 0) throw document.errors[0]
@@ -29,7 +37,7 @@ export function manifests(): Map<string, Document> {
 
 let folder = ''
 
-/** A file of that name and content, until {@link removeWritten}. */
+/** Writes a temporary file and returns its path. {@link removeWritten} deletes it. */
 export function writtenAs(name: string, content: string): string {
   if (folder === '') folder = mkdtempSync(join(tmpdir(), 'flockmq-deploy-'))
   const file = join(folder, name)
@@ -42,12 +50,12 @@ export function removeWritten(): void {
   folder = ''
 }
 
-/** The file that the pods get, on disk. */
+/** Writes the configuration from the Kubernetes ConfigMap to a temporary file and returns its path. */
 export function kubernetesFile(): string {
   return writtenAs('kubernetes.yml', manifests().get('ConfigMap/flockmq').data['flockmq.yml'])
 }
 
-/** Variables of the StatefulSet's container; a value that the cluster fills in is `FILLED`'s. */
+/** The environment of the StatefulSet's container. Values that Kubernetes would supply are taken from `filled`. */
 export function podEnvironment(filled: Environment): Environment {
   const container = manifests().get('StatefulSet/flockmq').spec.template.spec.containers[0]
   const entries = (container.env as Document[]).map(({ name, value, valueFrom }): [string, string] => {
@@ -57,7 +65,7 @@ export function podEnvironment(filled: Environment): Environment {
   return Object.fromEntries(entries)
 }
 
-/** Throws what is wrong with it. */
+/** Loads a broker configuration, and throws if it is invalid. */
 export function configOf(file: string, environment: Environment): Config {
   const machine = { hostName: 'host', memoryBytes: 8 * 2 ** 30, cores: 4 }
   return loadConfig({ file, settings: [], environment, machine }).config

@@ -12,7 +12,7 @@ import { type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { SECRETS, textOf } from './examples.ts'
 
-/** Debian keeps it where only root looks. */
+/** Debian installs haproxy in /usr/sbin, which is only on root's PATH. */
 const PATH = `${process.env.PATH}:/usr/sbin`
 const hasHaproxy = spawnSync('haproxy', ['-v'], { env: { ...process.env, PATH } }).status === 0
 
@@ -27,9 +27,9 @@ interface Node {
 interface Behind {
   nodes: Node[]
   haproxy: ChildProcess
-  /** Where clients connect. */
+  /** HAProxy's MQTT port. */
   port: number
-  /** Of its command socket. */
+  /** Path of HAProxy's stats socket. */
   socket: string
 }
 
@@ -49,7 +49,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
 
   test('clients are spread, and each node sees the address of its clients', { timeout: 60_000 }, async () => {
     const clients: MqttClient[] = []
-    // A node that is busy may be left out for a second; each gets its share in the end.
+    // HAProxy may skip a busy node briefly, so keep connecting until every node has clients.
     await until(async () => {
       if (behind.nodes.every((node) => addressesOf(node).length > 0)) return true
       clients.push(await client(behind.port, `127.0.1.${clients.length + 1}`))
@@ -63,7 +63,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
       arrived = String(payload)
     })
     await clients[0]!.subscribeAsync('a/b', { qos: 1 })
-    // The route may come to another node a moment later.
+    // Retry, because the route may reach the other node slightly later.
     await until(async () => {
       await clients[1]!.publishAsync('a/b', 'hello', { qos: 1 })
       return arrived === 'hello' ? true : null
@@ -97,7 +97,9 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 
-  test('a node that is killed leaves the rotation, and its clients go on elsewhere', { timeout: 60_000 }, async () => {
+  test('a node that is killed leaves the rotation, and its clients reconnect to other nodes', {
+    timeout: 60_000,
+  }, async () => {
     const before = behind.nodes.map((node) => addressesOf(node).length)
     const all = seen(behind)
     const clients = await Promise.all([1, 2, 3].map((i) => client(behind.port, `127.0.2.${i}`)))
@@ -109,7 +111,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     const then = addressesOf(victim).length
     await Promise.all(clients.map((each) => each.publishAsync('a/b', 'still', { qos: 1 })))
     const more = await Promise.all([1, 2, 3, 4].map((i) => client(behind.port, `127.0.3.${i}`)))
-    // The clients of the dead node, and those that are new, are all at the others.
+    // Wait until the dead node's clients and the new clients are all connected to the remaining nodes.
     await until(() => {
       const others = behind.nodes.filter((node) => node !== victim).flatMap(addressesOf)
       const wanted = [...clients, ...more].map(({ options }) => options.clientId!.slice('from-'.length))
@@ -140,7 +142,7 @@ async function start(folder: string): Promise<Behind> {
   }
   for (const { cli, ports } of nodes) {
     await cli.waitFor(/^(ready|started) /m)
-    // Before haproxy starts, which takes nodes for ready until it has asked them.
+    // Wait for the nodes first, because HAProxy assumes that a node is up until its first health check.
     await until(async () => ((await fetch(`http://127.0.0.1:${ports.api}/readyz`)).ok ? true : null))
   }
   const socket = join(folder, 'haproxy.sock')
@@ -149,7 +151,7 @@ async function start(folder: string): Promise<Behind> {
   return { nodes, haproxy, port: port!, socket }
 }
 
-/** With the file of the example; only addresses, and the number of connections, are those of this test. */
+/** Starts HAProxy with the example configuration, changing only the addresses and the connection limit. */
 async function startHaproxy(given: {
   folder: string
   socket: string
@@ -201,12 +203,12 @@ async function connectionsOf({ ports }: Node): Promise<number> {
   return (status as { connections: number }).connections
 }
 
-/** Connections that the nodes took until now. */
+/** Total number of connections that the nodes have accepted. */
 function seen({ nodes }: Behind): number {
   return nodes.flatMap(addressesOf).length
 }
 
-/** Of all clients that this node took, as its log tells. */
+/** The addresses of all clients that this node has accepted, read from its log. */
 function addressesOf({ cli }: Node): string[] {
   return [...cli.stdout.matchAll(/client\.connected.* address=(\S+)/g)].map(([, address]) => address!)
 }

@@ -8,7 +8,7 @@ import { isFree } from '../support/free-ports.ts'
 const clusters: CliProcess[] = []
 
 afterEach(async () => {
-  // By a signal that lets it end its nodes too.
+  // Use SIGTERM, so that the launcher also stops its nodes.
   for (const cluster of clusters.splice(0)) {
     cluster.kill('SIGTERM')
     await cluster.finished
@@ -25,16 +25,18 @@ test('no two nodes share a port, and all ports are below 65536', () => {
   expect(Math.max(...portsOf(BASE_PORT_MAX, NODES_MAX))).toBe(65_535)
 })
 
-test('the nodes are told the ports that are planned; the settings of the caller come last', () => {
+test('each node gets its planned ports, and the --set arguments come last', () => {
   const plans = planNodes({ nodes: 2, basePort: 2883, data: '/d', settings: ['log.level=debug'] })
-  const told = plans.flatMap(({ args }) => args.filter((arg) => arg.includes('.port=')).map((arg) => arg.split('=')[1]))
-  expect(told.map(Number)).toEqual(portsOf(2883, 2))
+  const assigned = plans.flatMap(({ args }) =>
+    args.filter((arg) => arg.includes('.port=')).map((arg) => arg.split('=')[1]),
+  )
+  expect(assigned.map(Number)).toEqual(portsOf(2883, 2))
   expect(plans.map(({ args }) => args.includes('127.0.0.1:8946'))).toEqual([false, true])
   expect(plans[1]).toMatchObject({ name: 'n2', mqtt: 2884, ws: 9084, api: 9092, data: '/d/n2' })
   expect(plans[1]!.args.at(-1)).toBe('log.level=debug')
 })
 
-test('the help tells the ports, and a wrong number of nodes what is right', async () => {
+test('the help lists the ports, and an invalid node count reports the valid range', async () => {
   const help = await spawnProgram([await builtCluster(), '--help']).finished
   expect(help).toMatchObject({ code: 0, stderr: '' })
   expect(help.stdout).toContain('1883+i')
@@ -43,7 +45,7 @@ test('the help tells the ports, and a wrong number of nodes what is right', asyn
   expect(wrong.stderr).toContain(`from 1 to ${NODES_MAX}`)
 })
 
-test('three nodes are one broker until they are asked to stop', { timeout: 120_000 }, async () => {
+test('three nodes act as one broker, and stop in reverse order on SIGTERM', { timeout: 120_000 }, async () => {
   const { cluster, basePort } = await startCluster(3)
   await cluster.waitFor(/^ {3}\| {3}build\/main\.js members/m)
   for (let i = 0; i < 3; i++) expect(cluster.stdout).toContain(`n${i + 1}: MQTT 127.0.0.1:${basePort + i}, `)
@@ -54,7 +56,7 @@ test('three nodes are one broker until they are asked to stop', { timeout: 120_0
     arrived = payload.toString()
   })
   await subscriber.subscribeAsync('hello/#', { qos: 1 })
-  // The route may come to another node a moment later.
+  // Retry, because the route may reach the other node slightly later.
   while (arrived === '') await publisher.publishAsync('hello/world', 'good morning', { qos: 1 })
   expect(arrived).toBe('good morning')
   await Promise.all([subscriber.endAsync(true), publisher.endAsync(true)])
@@ -67,7 +69,7 @@ test('three nodes are one broker until they are asked to stop', { timeout: 120_0
   )
 })
 
-test('a node that dies ends them all, with a failure', { timeout: 120_000 }, async () => {
+test('when one node dies, the launcher stops the others and exits with code 1', { timeout: 120_000 }, async () => {
   const { cluster } = await startCluster(2)
   const [, pid] = await cluster.waitFor(/^n2 \| (?:ready|started) .* pid (\d+)/m)
   await cluster.waitFor(/\| ready: 2 nodes/)
@@ -86,9 +88,9 @@ async function startCluster(nodes: number): Promise<{ cluster: CliProcess; baseP
   return { cluster, basePort }
 }
 
-/** All ports of so many nodes are free from there. */
+/** Finds a base port for which all ports of the cluster are free. */
 async function freeBase(nodes: number): Promise<number> {
-  // Below those that the system gives to whoever connects.
+  // Stay below the ephemeral port range.
   for (let base = 10_000 + (process.pid % 10_000); ; base = 10_000 + ((base + 61) % 10_000)) {
     const free = await Promise.all(portsOf(base, nodes).map(isFree))
     if (free.every(Boolean)) return base

@@ -7,7 +7,7 @@ test.each([
   '.build.js',
   'deploy/systemd/flockmq.service',
   'deploy/docker/Dockerfile',
-  'deploy/README.md',
-])('%s has the flags of Node.js that the bench measures with', (path) => {
+  'docs/deployment.md',
+])('%s has the Node.js flags that the benchmarks use', (path) => {
   expect(readFileSync(path, 'utf8').replaceAll('", "', ' ')).toContain(NODE_FLAGS.join(' '))
 })

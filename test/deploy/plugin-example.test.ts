@@ -4,7 +4,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { startBroker } from '../support/broker.ts'
 
-test('a real node loads the example, which has a message on disk before its publisher is answered', async () => {
+test('the example plugin stores a message before its publisher is acknowledged', async () => {
   const folder = mkdtempSync('/tmp/flockmq-plugin-example-')
   const file = join(folder, 'messages.jsonl')
   vi.stubEnv('ARCHIVE_FILE', file)
@@ -22,7 +22,7 @@ test('a real node loads the example, which has a message on disk before its publ
       .split('\n')
       .slice(0, -1)
       .map((line) => JSON.parse(line).topic)
-  // Its route comes a moment after the start.
+  // Retry, because the plugin adds its route shortly after the node starts.
   await vi.waitFor(async () => {
     await client.publishAsync('a/first', '', { qos: 1 })
     expect(topics()).toContain('a/first')

@@ -1,4 +1,4 @@
-/** What cannot run here is held against the schemas of the programs that read it. Each check is shown a mistake, too. */
+/** Validates the Docker and Kubernetes files against their schemas. Each test also checks that a planted error is caught. */
 import { spawnSync } from 'node:child_process'
 import { resolve } from 'node:path'
 import { validate } from 'dockerfile-utils'
@@ -7,8 +7,8 @@ import { type Document, manifests, removeWritten, SECRETS, textOf, writtenAs } f
 
 afterAll(removeWritten)
 
-/** What the compiler says of the manifests as values of the types that are made from Kubernetes' OpenAPI description. */
-function mistakesOfManifests(documents: readonly Document[]): string {
+/** Type-checks the manifests against the Kubernetes API types, and returns the compiler's errors. */
+function manifestErrors(documents: readonly Document[]): string {
   const lines = documents.map((document, i) => {
     const { apiVersion, kind } = document
     const group = apiVersion.includes('/') ? apiVersion.replace('.k8s.io', '') : `core/${apiVersion}`
@@ -23,14 +23,14 @@ function mistakesOfManifests(documents: readonly Document[]): string {
   return stdout + stderr
 }
 
-test('the manifests have only fields that Kubernetes knows, and those that it needs', () => {
+test('the manifests have all required fields and no unknown ones', () => {
   const all = manifests()
-  expect(mistakesOfManifests([...all.values()])).toBe('')
+  expect(manifestErrors([...all.values()])).toBe('')
   all.get('StatefulSet/flockmq').spec.template.spec.containers[0].readinessProbe.periodSecond = 2
-  expect(mistakesOfManifests([...all.values()])).toContain('periodSecond')
+  expect(manifestErrors([...all.values()])).toContain('periodSecond')
 })
 
-test("the Dockerfile's linter has nothing to say", () => {
+test('the Dockerfile passes its linter', () => {
   const dockerfile = textOf('docker/Dockerfile')
   expect(validate(dockerfile)).toEqual([])
   expect(validate(dockerfile.replace('--retries', '--retry'))).toHaveLength(1)
@@ -39,13 +39,13 @@ test("the Dockerfile's linter has nothing to say", () => {
 const hasCompose = spawnSync('docker-compose', ['version']).status === 0
 
 test.skipIf(!hasCompose)('compose accepts its file (skipped without docker-compose)', () => {
-  const said = (text: string) => {
-    // Debian's is of before the name of a project could be in the file.
+  const validateCompose = (text: string) => {
+    // Debian's docker-compose is too old to support the top-level `name` key.
     const file = writtenAs('compose.yml', text.replace(/^name: .*$/m, ''))
     const env = { ...process.env, ...SECRETS }
     return spawnSync('docker-compose', ['-f', file, 'config', '-q'], { encoding: 'utf8', env })
   }
   const compose = textOf('docker/compose.yml')
-  expect(said(compose)).toMatchObject({ status: 0 })
-  expect(said(compose.replace('stop_grace_period', 'stop_grace')).stderr).toContain('stop_grace')
+  expect(validateCompose(compose)).toMatchObject({ status: 0 })
+  expect(validateCompose(compose.replace('stop_grace_period', 'stop_grace')).stderr).toContain('stop_grace')
 })
