@@ -1,6 +1,6 @@
 /**
- * A broken invariant: our own mistake, never a user's or the network's. It stops the process, because a
- * broker that goes on after one may lose what it acknowledged.
+ * A broken invariant. It always means a bug in the broker, never bad input from a user or the network. It stops the
+ * process, because a broker that continues after one may lose acknowledged data.
  */
 export class InvariantError extends Error {
   override name = 'InvariantError'

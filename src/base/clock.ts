@@ -1,6 +1,6 @@
 import { uptime } from 'node:os'
 
-/** Where time comes from. Machines get a `now` argument; only hosts hold a Clock. */
+/** A source of time and timers. Only drivers hold a Clock; state machines receive the time as a `now` argument. */
 export interface Clock {
   /** Milliseconds since 1970: the wall clock, which may step, or cluster time on a `ClusterClock`. */
   now(): number
@@ -29,7 +29,7 @@ export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number
   return clock.toWallMs?.(timeMs) ?? timeMs
 }
 
-/** Where randomness comes from: seeded in the simulator. */
+/** A source of random numbers. The simulator uses a seeded one. */
 export interface Random {
   /** Uniform in [0, 1). */
   float(): number
@@ -37,7 +37,7 @@ export interface Random {
   below(boundExclusive: number): number
 }
 
-/** So many lower-case letters and digits. */
+/** Returns `length` random lower-case letters and digits. */
 export function randomName(random: Random, length: number): string {
   let name = ''
   for (let i = 0; i < length; i++) name += random.below(36).toString(36)
@@ -79,7 +79,7 @@ export const systemClock: Clock = {
   },
 }
 
-/** The process's own randomness: not for secrets, which come from `node:crypto`. */
+/** The default source of random numbers. Do not use it for secrets, which must come from `node:crypto`. */
 export const systemRandom: Random = {
   float: () => Math.random(),
   below: (boundExclusive) => Math.floor(Math.random() * boundExclusive),

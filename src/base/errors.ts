@@ -40,11 +40,11 @@ interface ErrorSpec {
 
 export type ErrorCode = keyof typeof ERRORS
 
-/** An expected failure. The message says the failed action, quoted values, and what to do. */
+/** An expected failure. Its message states what failed, the values involved, and what to do. */
 export class BrokerError extends Error {
   override name = 'BrokerError'
   readonly code: ErrorCode
-  /** What makes a retry succeed, such as the leader's store or the new descriptor; null where there is none. */
+  /** Information for a retry, such as the leader's store or the new range descriptor. Null if there is none. */
   readonly hint: unknown
 
   constructor(code: ErrorCode, message: string, options: { cause?: unknown; hint?: unknown } = {}) {

@@ -1,17 +1,17 @@
 /**
- * Who gives something up where a bound on all together is reached: the owner that has most, so that none can keep the
- * others out. Null where that is nobody but `newcomer`, or who would then have fewer than it.
- * @param owners one entry for each thing, by its owner
+ * Chooses whose item to evict when a shared limit is reached: the owner with the most items, so that no owner can crowd
+ * out the others. Returns null if the eviction would leave that owner with fewer items than `requester`.
+ * @param owners the owner of each existing item
  */
-export function whoHasMost<Owner>(owners: Iterable<Owner>, newcomer: Owner): Owner | null {
+export function whoHasMost<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {
   const counts = new Map<Owner, number>()
   for (const owner of owners) counts.set(owner, (counts.get(owner) ?? 0) + 1)
-  let most: Owner | null = null
-  let count = (counts.get(newcomer) ?? 0) + 1
-  for (const [owner, its] of counts) {
-    if (its <= count) continue
-    most = owner
-    count = its
+  let largest: Owner | null = null
+  let count = (counts.get(requester) ?? 0) + 1
+  for (const [owner, ownerCount] of counts) {
+    if (ownerCount <= count) continue
+    largest = owner
+    count = ownerCount
   }
-  return most
+  return largest
 }

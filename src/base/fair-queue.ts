@@ -1,9 +1,9 @@
 import { Fifo } from './fifo.ts'
 
-/** Who waits, tenant after tenant. */
+/** A queue that serves tenants round-robin, and the items of each tenant in FIFO order. */
 export class ByTenant<Item extends { readonly tenant: string }> {
   count = 0
-  /** The first one is next. */
+  /** One queue per tenant. The first entry of the map is served next. */
   readonly #queues = new Map<string, Fifo<Item>>()
 
   push(item: Item): void {
@@ -15,12 +15,12 @@ export class ByTenant<Item extends { readonly tenant: string }> {
     this.#queues.set(item.tenant, queue)
   }
 
-  /** There must be one. */
+  /** Removes and returns the next item. The queue must not be empty. */
   take(): Item {
     const [tenant, queue] = this.#queues.entries().next().value!
     const next = queue.shift()!
     this.count--
-    // Its next one waits until all other tenants had their turn.
+    // Move the tenant to the back, so that all other tenants are served before its next item.
     this.#queues.delete(tenant)
     if (queue.length > 0) this.#queues.set(tenant, queue)
     return next

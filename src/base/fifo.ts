@@ -1,4 +1,4 @@
-/** A queue whose memory follows what is in it: taking from the front costs no shift, and an empty one next to nothing. */
+/** A FIFO queue with constant-time removal from the front. It releases its array when it becomes empty. */
 export class Fifo<Item> {
   #items: (Item | undefined)[] | null = null
   #head = 0

@@ -1,17 +1,17 @@
-/** Whether this node serves, and what keeps it from serving. */
+/** Whether this node can serve clients, and the reasons if it cannot. */
 export interface Health {
-  /** False: no new connection should be sent here. */
+  /** If false, load balancers should send no new connections to this node. */
   ready: boolean
   /** The node is impaired, but no other node would serve clients better. Implies `ready`. */
   degraded: boolean
   /** Present while the node is drained or stopping. It moves its clients itself, so a balancer should not cut them. */
   draining?: true
-  /** Each entry names one part and what is wrong with it. A ready node may have some: it serves, impaired. */
+  /** The problems found, by component. A ready node that has any is degraded. */
   reasons: HealthReason[]
 }
 
 export interface HealthReason {
-  /** Such as `mqtt`, or `range r7`. */
+  /** The affected component, such as `mqtt` or `range r7`. */
   part: string
   /** What is wrong, as a sentence for an operator. */
   message: string

@@ -15,12 +15,15 @@ export class HybridClock {
     return this.#last
   }
 
-  /** Learns another node's timestamp, so that what follows it is later. */
+  /** Records another node's timestamp, so that all later local timestamps are greater. */
   observe(timestamp: number): void {
     if (timestamp > this.#last) this.#last = timestamp
   }
 
-  /** Starts over if a timestamp after `ms` was issued: the time that it came from was wrong. */
+  /**
+   * Resets the clock if it has issued a timestamp later than `ms`. Used when the time source turns out to have been
+   * ahead.
+   */
   forgetAfter(ms: number): void {
     if (this.#last > lastTimestamp(ms)) this.#last = 0
   }

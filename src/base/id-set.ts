@@ -1,4 +1,4 @@
-/** A set of numbers that is empty for most of its owners, and costs them next to nothing. */
+/** A set of numbers that allocates its storage on first use, because most instances stay empty. */
 export class IdSet {
   #ids: Set<number> | null = null
 
@@ -15,7 +15,7 @@ export class IdSet {
     this.#ids.add(id)
   }
 
-  /** True where it was in it. */
+  /** Returns true if the id was present. */
   delete(id: number): boolean {
     return this.#ids?.delete(id) ?? false
   }

@@ -1,13 +1,15 @@
 /** Ids are branded strings, so that one cannot be passed for another. */
 export type Brand<Name extends string> = string & { readonly __brand: Name }
 
-/** A process's place in the cluster: random, kept in the data folder, never an address. */
+/**
+ * Identifies a node in the cluster. It is random, stored in the data directory, and independent of the node's address.
+ */
 export type HostId = Brand<'HostId'>
-/** Owner of sessions, topics and quotas. Everything carries one. */
+/** Identifies a tenant. Every session, topic and quota belongs to one. */
 export type TenantId = Brand<'TenantId'>
 /** Name of a persistent session's queue: the client id, unique within the tenant. */
 export type InboxId = Brand<'InboxId'>
-/** A shard of a service's keys. */
+/** Identifies a range, which is one shard of a service's key space. */
 export type RangeId = Brand<'RangeId'>
-/** The tenant of connections that name none. */
+/** The tenant of connections that do not specify one. */
 export const DEFAULT_TENANT = 'default' as TenantId

@@ -1,8 +1,11 @@
-/** From few lines to many. */
+/** Log levels, from least to most verbose. */
 export const LOG_LEVELS = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof LOG_LEVELS)[number]
 
-/** What the layers log to; pino satisfies it. Fields first, then one sentence. No secret goes in. */
+/**
+ * The logging interface of all layers, compatible with pino: structured fields first, then the message. Never log a
+ * secret.
+ */
 export interface Logger {
   debug(fields: object, message: string): void
   info(fields: object, message: string): void

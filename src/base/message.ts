@@ -8,26 +8,26 @@ export const NO_EXPIRY = -1
 export const NO_BYTES: Uint8Array = new Uint8Array(0)
 
 /**
- * An application message on its way through the broker.
+ * An application message as it is routed and stored inside the broker.
  *
- * `properties` are the MQTT 5 properties that travel to subscribers unaltered (payload format, content type, response
- * topic, correlation data, user properties), as the bytes that arrived: they are never encoded again.
+ * `properties` holds the MQTT 5 properties that are forwarded unaltered to subscribers (payload format, content type,
+ * response topic, correlation data, user properties). They stay in their received encoding and are never re-encoded.
  */
 export interface Message {
   topic: string
-  /** May be a view: whoever keeps it past the call copies it. */
+  /** May be a view into a reused buffer. Copy it to keep it after the call returns. */
   payload: Uint8Array
   /** The QoS it was published with. */
   qos: QoS
   /** The RETAIN flag it was published with. */
   retain: boolean
-  /** Raw MQTT 5 properties that are forwarded; empty where there are none. */
+  /** Encoded MQTT 5 properties to forward. Empty if there are none. */
   properties: Uint8Array
-  /** Message expiry interval in seconds from `timestamp`; {@link NO_EXPIRY} where there is none. */
+  /** Message expiry interval in seconds from `timestamp`, or {@link NO_EXPIRY}. */
   expirySeconds: number
-  /** Hybrid logical clock of the acceptance: see `hlc.ts`. */
+  /** Hybrid logical timestamp at which the broker accepted the message. See `hlc.ts`. */
   timestamp: number
-  /** Client id of the publisher: no-local, and order per publisher. */
+  /** Client id of the publisher. Used for No Local and for per-publisher ordering. */
   publisher: string
 }
 
@@ -78,7 +78,7 @@ export function readMessage(source: Buffer, start = 0, end = source.length): Mes
   const publisherAt = topicAt + source.readUInt16BE(start + 14)
   const propertiesAt = publisherAt + source.readUInt16BE(start + 16)
   const payloadAt = propertiesAt + source.readUInt32BE(start + 18)
-  if (payloadAt > end) throw new BrokerError('STORAGE_FAILED', 'Cannot read a stored message: it is cut short')
+  if (payloadAt > end) throw new BrokerError('STORAGE_FAILED', 'Cannot read a stored message: it is truncated')
   return {
     topic: source.toString('utf8', topicAt, publisherAt),
     payload: source.subarray(payloadAt, end),
@@ -91,7 +91,7 @@ export function readMessage(source: Buffer, start = 0, end = source.length): Mes
   }
 }
 
-/** Seconds a message may still live at `nowMs`; NO_EXPIRY where it never expires; 0 or less once expired. */
+/** Returns the seconds until the message expires: 0 if it has expired, NO_EXPIRY if it never does. */
 export function remainingExpirySeconds(message: Message, nowMs: number): number {
   if (message.expirySeconds < 0) return NO_EXPIRY
   const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000)

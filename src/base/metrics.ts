@@ -1,31 +1,32 @@
 /**
- * How the layers give their figures without knowing who asks: hot code counts in plain number fields, and whoever
- * holds them implements {@link MetricSource}, which is read only when somebody scrapes.
+ * A component that exposes metrics. Hot code counts in plain number fields, and the owner of those fields implements
+ * this interface, which is called only during a scrape.
  *
- * Names follow Prometheus: `flockmq_` first, the base unit last (`_seconds`, `_bytes`), `_total` for counters.
+ * Names follow the Prometheus conventions: the prefix `flockmq_`, the base unit as a suffix (`_seconds`, `_bytes`), and
+ * `_total` for counters.
  */
 export interface MetricSource {
-  /** Gives every figure to the sink. Called on each scrape; must not wait and must not change anything. */
+  /** Reports every metric to the sink. Called on each scrape. Must not block or change any state. */
   collect(sink: MetricSink): void
-  /** The same in portions, where all of it at once would hold up a turn of the event loop. */
+  /** Splits the source into smaller ones, for sources whose `collect` would block the event loop for too long. */
   portions?(): readonly MetricSource[]
 }
 
 export type MetricLabels = { readonly [name: string]: string }
 
 export interface MetricSink {
-  /** A figure that only grows while the process lives. */
+  /** Reports a value that only increases during the life of the process. */
   counter(name: string, help: string, value: number, labels?: MetricLabels): void
-  /** A figure that goes up and down. */
+  /** Reports a value that can go up and down. */
   gauge(name: string, help: string, value: number, labels?: MetricLabels): void
   histogram(name: string, help: string, value: Histogram, labels?: MetricLabels): void
 }
 
-/** Counts values by upper bounds. Observing costs a short loop and allocates nothing. */
+/** A histogram with fixed buckets. Observing a value takes a short loop and allocates nothing. */
 export class Histogram {
-  /** Upper bounds, inclusive, rising. */
+  /** Inclusive upper bounds of the buckets, in ascending order. */
   readonly bounds: readonly number[]
-  /** Values at most `bounds[i]` and above the bound before; the last one counts the values above all bounds. */
+  /** Count per bucket, not cumulative. The extra last element counts the values above all bounds. */
   readonly counts: Float64Array
   sum = 0
 
@@ -41,14 +42,14 @@ export class Histogram {
     this.sum += value
   }
 
-  /** What was observed; a loop over a few numbers. */
+  /** Total number of observed values. */
   get count(): number {
     let count = 0
     for (const each of this.counts) count += each
     return count
   }
 
-  /** Takes in what another one of the same bounds has counted. */
+  /** Adds the counts of another histogram that has the same bounds. */
   add({ counts, sum }: Histogram): void {
     for (let i = 0; i < counts.length; i++) this.counts[i]! += counts[i]!
     this.sum += sum

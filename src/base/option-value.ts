@@ -6,8 +6,8 @@ export type ParsedOption = { ok: true; value: OptionScalar } | { ok: false; allo
 export type OptionScalar = boolean | number | string | readonly string[] | null
 
 /**
- * Reads one value as YAML, the environment or `--set` gives it: text stands for any type, so `"8091"` is a port.
- * Numbers may carry a unit (`10Mi`, `100k`, `1m30s`). Booleans and choices are read in any letter case.
+ * Parses one option value from YAML, the environment or `--set`. A string is accepted for every type, so `"8091"` is a
+ * valid port. Numbers may carry a unit (`10Mi`, `100k`, `1m30s`). Booleans and choices are case-insensitive.
  */
 export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
   const value = readScalar(spec, raw)
@@ -76,7 +76,7 @@ function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
   return value >= spec.min && value <= spec.max ? value : undefined
 }
 
-function isOfBytes({ unit }: IntegerOption): boolean {
+function isByteUnit({ unit }: IntegerOption): boolean {
   return unit === 'bytes' || unit === 'bytes per second'
 }
 
@@ -112,7 +112,7 @@ function splitList(text: string): string[] {
   return inner.trim() === '' ? [] : inner.split(',').map((part) => part.trim().replace(/^(['"])(.*)\1$/, '$2'))
 }
 
-/** What a value may be, in words, to stand after "must be". */
+/** Describes the allowed values of an option, as a phrase that follows "must be" in an error message. */
 export function describeAllowed(spec: ScalarOption): string {
   switch (spec.type) {
     case 'boolean':
@@ -132,13 +132,13 @@ export function describeAllowed(spec: ScalarOption): string {
 
 function describeInteger(spec: IntegerOption): string {
   const limits = `from ${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
-  if (isOfBytes(spec)) return `${spec.unit} ${limits}`
+  if (isByteUnit(spec)) return `${spec.unit} ${limits}`
   return `an integer ${limits}${spec.unit === undefined || spec.unit === 'count' ? '' : ` ${spec.unit}`}`
 }
 
-/** Bytes with the largest binary unit that divides them, other numbers as they are. */
+/** Formats byte counts with the largest binary unit that divides them, and other numbers as plain digits. */
 export function formatInteger(spec: IntegerOption, value: number): string {
-  if (!isOfBytes(spec) || value === 0) return String(value)
+  if (!isByteUnit(spec) || value === 0) return String(value)
   for (const [unit, factor] of [
     ['GiB', 1024 ** 3],
     ['MiB', 1024 ** 2],

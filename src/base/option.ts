@@ -1,9 +1,9 @@
 /**
- * One option of the configuration, as data: type, default, unit, limits and one sentence.
+ * The definition of one configuration option: type, default, unit, limits and description.
  *
- * A table of these is the only place where an option is described. Its TypeScript type, the validation, the JSON
- * Schema, the commented example file and `config print` are all derived from it. Write a table as
- * `{ ... } as const satisfies OptionTable`, and take its type with {@link OptionValues}.
+ * A table of these is the only place where an option is defined. Its TypeScript type, the validation, the JSON Schema,
+ * the commented example file and `config print` are all derived from it. Write a table as `{ ... } as const satisfies
+ * OptionTable`, and get the type of its values with {@link OptionValues}.
  */
 export type OptionSpec =
   | BooleanOption
@@ -18,14 +18,14 @@ export type OptionSpec =
 export type OptionTable = { readonly [name: string]: OptionSpec }
 
 interface Described {
-  /** One sentence for the user, without the default and the limits, which are added. */
+  /** One-sentence description for the user. Omit the default and the limits, which are appended automatically. */
   readonly sentence: string
-  /** True where a change takes effect without a restart. */
+  /** True if a change takes effect without a restart. */
   readonly live?: boolean
 }
 
 interface Scalar extends Described {
-  /** What it means when no value is given; only where the default is null. */
+  /** Describes the behaviour when the option is unset. Only for options whose default is null. */
   readonly absent?: string
 }
 
@@ -48,7 +48,7 @@ export interface IntegerOption extends Scalar {
 export interface StringOption extends Scalar {
   readonly type: 'string'
   readonly default: string | null
-  /** A regular expression that the whole value must match; `allowed` says it in words. */
+  /** A regular expression that the whole value must match. `allowed` describes it for error messages. */
   readonly pattern?: string
   readonly allowed?: string
   /** True for a file system path: a leading `~` is the home directory. */
@@ -74,7 +74,7 @@ export interface ListOption extends Scalar {
   readonly type: 'list'
   readonly default: readonly string[]
   readonly choices?: readonly string[]
-  /** True: the texts are never printed. */
+  /** True if the items are secrets and must never be printed. */
   readonly secret?: true
   /** True if the items are file system paths: a leading `~` is the home directory. */
   readonly path?: true
@@ -88,14 +88,17 @@ export interface GroupOption extends Described {
   readonly options: OptionTable
 }
 
-/** Groups of one shape under names that the user chooses. Given entries are merged with the defaults by name. */
+/**
+ * A map from user-chosen names to groups of the same options. Configured entries are merged with the default entries by
+ * name.
+ */
 export interface MapOption extends Described {
   readonly type: 'map'
   readonly entries: OptionTable
   readonly default: { readonly [name: string]: { readonly [option: string]: unknown } }
-  /** What a name stands for, such as `listener`. */
+  /** The noun for one entry, such as `listener`. */
   readonly entryName: string
-  /** True: an entry holds only what was given; who reads it falls back to the defaults. */
+  /** True if entries hold only the values that were configured. The reader must then apply the defaults itself. */
   readonly sparse?: boolean
 }
 
@@ -120,5 +123,5 @@ export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
             ? readonly string[]
             : string | OrNull<Spec>
 
-/** The type of the values of a table: what the configuration holds. */
+/** The type of the parsed configuration for an option table. */
 export type OptionValues<Table extends OptionTable> = { -readonly [Name in keyof Table]: OptionValue<Table[Name]> }

@@ -1,13 +1,14 @@
-// Hot: an array with memory of its own costs 1 to 1.4 us, its collection included, and so do `TextEncoder.encode` and the first
-// view of a small array; a part of a slab costs 0.05 (bench: `offline-acks`, `ranges throughput`).
+// Hot path. An array with its own buffer costs 1 to 1.4 us including garbage collection, as do `TextEncoder.encode` and
+// the first view of a small array. A slice of a slab costs 0.05 us (benchmarks: `offline-acks`, `ranges throughput`).
 
 const SLAB_BYTES = 16 * 1024
-/** What is longer has memory of its own. */
+/** Larger arrays get their own buffer. */
 export const SLAB_PART_BYTES_MAX = SLAB_BYTES / 4
 
 /**
- * Small arrays as parts of larger ones. No part is given twice, and each keeps its whole slab from being collected: they are for
- * what ends at about the same time. Unlike those of `Buffer`'s pool they are zeroed, and their `slice` copies.
+ * Allocates small arrays as views into larger buffers. Memory is never reused, and each view keeps its whole slab
+ * alive, so use one Slab for data with similar lifetimes. Unlike pooled `Buffer`s, the arrays are zeroed and their
+ * `slice` copies.
  */
 export class Slab {
   #memory = new ArrayBuffer(0)
@@ -32,5 +33,5 @@ export class Slab {
   }
 }
 
-/** For bytes on their way to a disk or a link: whoever keeps them copies them. */
+/** The slab for bytes that are about to be written to disk or to a link. Copy them to keep them longer. */
 export const shortLived = new Slab()

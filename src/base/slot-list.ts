@@ -1,9 +1,9 @@
 /**
- * Things that come and go by the thousand, such as connections, in the order in which they came.
+ * An insertion-ordered collection for short-lived items with high churn, such as connections.
  *
- * A `Set` of them would do, but for its garbage: V8 keeps a long-lived table among the old objects, and leaves each table that it
- * outgrows there with its entries, until the next full collection. What was in it then is copied twice and kept for
- * minutes. Here the table holds a {@link Slot}, which is emptied (bench: `isolation`).
+ * A plain `Set` would retain garbage: V8 keeps a long-lived hash table in the old generation, and each table that it
+ * outgrows stays there with its entries until the next full collection. The items in it are then promoted and kept for
+ * minutes. Here the table holds a {@link Slot} instead, which is cleared on removal (benchmark: `isolation`).
  */
 export class Roster<Item extends object> implements Iterable<Item> {
   readonly #slots = new Set<Slot<Item>>()
@@ -12,7 +12,7 @@ export class Roster<Item extends object> implements Iterable<Item> {
     return this.#slots.size
   }
 
-  /** Returns what takes it out again. */
+  /** Adds an item. Returns a function that removes it. */
   add(item: Item): () => void {
     const slot: Slot<Item> = { item }
     this.#slots.add(slot)
@@ -22,18 +22,24 @@ export class Roster<Item extends object> implements Iterable<Item> {
     }
   }
 
-  /** May be gone through while it changes: what comes meanwhile is seen, what has gone is not. */
+  /** The list may change during iteration: added items are visited, and removed items are skipped. */
   *[Symbol.iterator](): Generator<Item, void> {
     for (const { item } of this.#slots) yield item!
   }
 
-  /** The same, without the generator's garbage: for who goes through all, again and again. */
+  /**
+   * Iterates like the default iterator but without a generator's allocations. For callers that scan the whole list
+   * repeatedly.
+   */
   slots(): Iterator<Readonly<Slot<Item>>> {
     return this.#slots.values()
   }
 }
 
-/** What a long-lived table holds instead of a short-lived item; emptied where the entry is deleted. See {@link Roster}. */
+/**
+ * An indirection that a long-lived table holds in place of a short-lived item. Clear it when the entry is deleted. See
+ * {@link Roster}.
+ */
 export interface Slot<Item> {
   item: Item | null
 }

@@ -1,27 +1,27 @@
 import type { Clock } from './clock.ts'
 
-/** Work that nobody waits for, until the process stops. */
+/** Tracks background tasks, so that shutdown can wait for them. */
 export class UnderWay {
   readonly #work = new Set<Promise<unknown>>()
 
-  /** @param work never rejects */
+  /** @param work must never reject */
   add(work: Promise<unknown>): void {
     this.#work.add(work)
     void work.then(() => this.#work.delete(work))
   }
 
-  /** Resolves when nothing is under way, or after `msMax`. */
+  /** Resolves when all tasks have finished, or after `msMax`. */
   async settled(clock: Pick<Clock, 'after'>, msMax: number): Promise<void> {
-    let isOver = false
+    let timedOut = false
     let cancel = () => {}
     const overdue = new Promise<void>((resolve) => {
       cancel = clock.after(msMax, () => {
-        isOver = true
+        timedOut = true
         resolve()
       })
     })
-    // More may come meanwhile.
-    while (this.#work.size > 0 && !isOver) await Promise.race([Promise.all(this.#work), overdue])
+    // Loop, because tasks may be added while waiting.
+    while (this.#work.size > 0 && !timedOut) await Promise.race([Promise.all(this.#work), overdue])
     cancel()
   }
 }

@@ -1,17 +1,20 @@
-/** What every port of a node that speaks TLS agrees to. */
+/** The TLS protocol versions and key exchange groups that all TLS listeners of a node accept. */
 
-/** The first is taken where the server chooses. */
+/** Elliptic curves, in the server's order of preference. */
 const CURVES = 'X25519:P-256:X448:P-384:P-521'
-/** Against quantum computers, as cheap as a curve. With `?`, a provider that lacks it is no error. */
+/**
+ * Post-quantum hybrid key exchange, about as cheap as a curve. The `?` makes OpenSSL skip it if the provider lacks it.
+ */
 const HYBRID = '?X25519MLKEM768'
 
 /**
- * Options of a TLS server; `setSecureContext` forgets them unless they are given again.
+ * Returns the options for a TLS server. Pass them to `setSecureContext` too, which otherwise resets them.
  *
- * The client chooses the group of the key exchange, and the server computes in it before it knows who that is. OpenSSL offers
- * finite fields too (RFC 7919), where one hello holds the thread for 150 ms (CVE-2002-20001); the dearest curve takes 7.
+ * The client chooses the key exchange group, and the server computes in it before authenticating the client. OpenSSL's
+ * default list includes finite-field groups (RFC 7919), with which one ClientHello blocks the thread for 150 ms
+ * (CVE-2002-20001). The slowest curve takes 7 ms.
  *
- * @param openssl its version, such as `3.0.19`
+ * @param openssl the OpenSSL version, such as `3.0.19`
  */
 export function tlsPolicy(openssl: string): { minVersion: 'TLSv1.2'; ecdhCurve: string } {
   const [major = 0, minor = 0] = openssl.split('.').map(Number)

@@ -1,8 +1,14 @@
-/** UTF-16 has halves of pairs below U+E000, UTF-8 orders what they stand for above U+FFFF. */
-const HALVES_START = 0xd800
-const HALVES_END = 0xe000
+/**
+ * The UTF-16 surrogates. They sort below U+E000 in UTF-16, but the code points that they encode sort above U+FFFF in
+ * UTF-8.
+ */
+const SURROGATES_START = 0xd800
+const SURROGATES_END = 0xe000
 
-/** Orders texts as ranges order their keys: by the bytes of UTF-8. `<` differs above U+FFFF. */
+/**
+ * Compares strings by their UTF-8 bytes, which is the key order of ranges. JavaScript's `<` differs for code points
+ * above U+FFFF.
+ */
 export function compareTexts(a: string, b: string): number {
   const length = a.length < b.length ? a.length : b.length
   for (let i = 0; i < length; i++) {
@@ -14,55 +20,55 @@ export function compareTexts(a: string, b: string): number {
 }
 
 /**
- * Says of many texts whether they are behind this one. Where it has no half of a pair, and nothing above them, `<` orders
- * whatever it is compared with as UTF-8 does, at a quarter of the cost.
+ * Returns a predicate that tests whether a string sorts after `text` in UTF-8 order. If `text` has no code unit from
+ * U+D800 up, the native comparison gives the same result at a quarter of the cost.
  */
 export function isBehind(text: string): (other: string) => boolean {
   for (let i = 0; i < text.length; i++) {
-    if (text.charCodeAt(i) >= HALVES_START) return (other) => compareTexts(other, text) > 0
+    if (text.charCodeAt(i) >= SURROGATES_START) return (other) => compareTexts(other, text) > 0
   }
   return (other) => other > text
 }
 
 function rank(unit: number): number {
-  return unit >= HALVES_START && unit < HALVES_END ? unit + 0x10000 : unit
+  return unit >= SURROGATES_START && unit < SURROGATES_END ? unit + 0x10000 : unit
 }
 
 /**
- * The first of any number of texts, in order: a page out of a list that nobody sorts. Keeps twice as many at most, so that
- * giving it all costs a comparison each.
+ * Collects the k smallest strings of an unsorted stream, for pagination. It buffers at most 2k strings, and rejects
+ * most others with a single comparison.
  */
 export class FirstTexts {
-  readonly #most: number
+  readonly #limit: number
   #kept: string[] = []
-  /** Whether a text is behind the last of the first, as far as is known. */
-  #isOther: (text: string) => boolean = () => false
-  #left = false
+  /** Tests whether a string sorts after the k-th smallest one at the last truncation. */
+  #isPastLimit: (text: string) => boolean = () => false
+  #hasMore = false
 
-  constructor(most: number) {
-    this.#most = most
+  constructor(limit: number) {
+    this.#limit = limit
   }
 
   add(text: string): void {
-    if (this.#isOther(text)) {
-      this.#left = true
+    if (this.#isPastLimit(text)) {
+      this.#hasMore = true
       return
     }
     this.#kept.push(text)
-    if (this.#kept.length >= this.#most * 2) this.#cut()
+    if (this.#kept.length >= this.#limit * 2) this.#truncate()
   }
 
-  /** `more`: there were others behind them. */
+  /** Returns the smallest strings in order. `more` is true if any strings were dropped. */
   finish(): { texts: string[]; more: boolean } {
-    this.#cut()
-    return { texts: this.#kept, more: this.#left }
+    this.#truncate()
+    return { texts: this.#kept, more: this.#hasMore }
   }
 
-  #cut(): void {
+  #truncate(): void {
     const sorted = this.#kept.sort(compareTexts)
-    if (sorted.length < this.#most) return
-    if (sorted.length > this.#most) this.#left = true
-    this.#kept = sorted.slice(0, this.#most)
-    this.#isOther = isBehind(this.#kept.at(-1)!)
+    if (sorted.length < this.#limit) return
+    if (sorted.length > this.#limit) this.#hasMore = true
+    this.#kept = sorted.slice(0, this.#limit)
+    this.#isPastLimit = isBehind(this.#kept.at(-1)!)
   }
 }

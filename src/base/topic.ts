@@ -1,10 +1,10 @@
 /**
- * The syntax of topic names and topic filters, and the rule by which they match.
+ * Validation and matching of topic names and topic filters.
  *
- * Plain string functions: they decide about one topic or filter at a time. The trie in `dist` must agree with
- * {@link topicMatches}, which is the slow and obvious statement of the same rule.
+ * These functions work on one topic or filter at a time. {@link topicMatches} is the slow reference implementation that
+ * the trie in `dist` must agree with.
  *
- * Source: MQTT 5.0 section 4.7 (topics), 4.8.2 (shared subscriptions).
+ * Source: MQTT 5.0 sections 4.7 (topics) and 4.8.2 (shared subscriptions).
  */
 
 /** [MQTT-4.7.3-3]: longer topics cannot be put on the wire. */
@@ -49,7 +49,7 @@ export function isShared(filter: string): boolean {
   return filter.startsWith('$share/') || filter.startsWith('$oshare/')
 }
 
-/** Takes `$share/{group}/{filter}` or `$oshare/{group}/{filter}` apart; null for everything else. */
+/** Parses `$share/{group}/{filter}` or `$oshare/{group}/{filter}`. Returns null for anything else. */
 export function parseSharedFilter(filter: string): SharedFilter | null {
   if (!isShared(filter)) return null
   const groupStart = filter.indexOf('/') + 1
@@ -61,7 +61,7 @@ export function parseSharedFilter(filter: string): SharedFilter | null {
   return { group, filter: shared, ordered: filter.charCodeAt(1) === 0x6f }
 }
 
-/** True where a `+` or `#` occurs: in a valid filter that is a wildcard. */
+/** True if the filter contains `+` or `#`. */
 export function hasWildcard(filter: string): boolean {
   return filter.includes('+') || filter.includes('#')
 }
@@ -105,7 +105,7 @@ function isPlainFilter(filter: string): boolean {
   return true
 }
 
-/** A string of n UTF-16 units has at most 3n bytes, so that short ones need no count. */
+/** A string of n UTF-16 code units has at most 3n UTF-8 bytes, so short strings need not be measured. */
 function fitsOnWire(text: string): boolean {
   return text.length * 3 <= TOPIC_BYTES_MAX || Buffer.byteLength(text) <= TOPIC_BYTES_MAX
 }

@@ -27,14 +27,14 @@ export interface HttpClientOptions {
   url: string
   /** Default: no proxy, and a User-Agent without a version. */
   environment?: HttpEnvironment | undefined
-  /** As they are written in a request: `Authorization: Bearer ...`. */
+  /** Extra request headers in wire format, such as `Authorization: Bearer ...`. */
   headers?: readonly string[]
-  /** From the call to the last byte of the answer. */
+  /** Time limit for a call, up to the last byte of the response. */
   deadlineMs: number
-  /** Calls at a time; each has a connection, which is kept for the next one. */
+  /** Maximum concurrent calls. Each uses one connection, which is kept alive for later calls. */
   connectionsMax: number
   answerBytesMax: number
-  /** Only the status matters: of a longer answer the rest is left out, in place of a failure. */
+  /** Truncate a response that is too long instead of failing. For callers that only need the status. */
   cutsAnswers?: true
 }
 
@@ -102,7 +102,7 @@ export class HttpClient {
       }
       const fail = (error: Error): void => {
         if (!settle()) return
-        reject(isOurs(error) ? error : this.#error('UNAVAILABLE', codeOf(error)))
+        reject(isClassified(error) ? error : this.#error('UNAVAILABLE', codeOf(error)))
         request?.destroy()
       }
       const send = (): void => {
@@ -126,9 +126,7 @@ export class HttpClient {
       }
       let hasResponse = false
       send()
-      const cancel = clock.after(deadlineMs, () =>
-        fail(this.#error('TIMEOUT', `there was no answer within ${deadlineMs} ms`)),
-      )
+      const cancel = clock.after(deadlineMs, () => fail(this.#error('TIMEOUT', `no response within ${deadlineMs} ms`)))
       this.#inFlight.add(fail)
     })
   }
@@ -162,7 +160,7 @@ export class HttpClient {
       bytes += chunk.length
       if (bytes <= answerBytesMax) continue
       if (cutsAnswers || outcome !== 'ok') break
-      throw new UselessAnswer(`Cannot ask ${this.#name}: its answer is longer than ${answerBytesMax} bytes`)
+      throw new UselessAnswer(`Cannot call ${this.#name}: the response is longer than ${answerBytesMax} bytes`)
     }
     const body = isRedirect(status) ? '' : Buffer.concat(chunks, Math.min(bytes, answerBytesMax)).toString()
     return {
@@ -174,7 +172,7 @@ export class HttpClient {
   }
 
   #error(code: 'UNAVAILABLE' | 'TIMEOUT', problem: string): BrokerError {
-    return new BrokerError(code, `Cannot ask ${this.#name}: ${problem}`)
+    return new BrokerError(code, `Cannot call ${this.#name}: ${problem}`)
   }
 }
 
@@ -261,7 +259,7 @@ function basicCredentials(header: string, { username, password }: URL): Record<s
   }
 }
 
-/** Throws CONFIG_INVALID, without the value: it may be a secret. */
+/** Parses header lines. The CONFIG_INVALID error for a bad line omits its value, which may be a secret. */
 function readHeaders(lines: readonly string[]): Record<string, string> {
   const headers: Record<string, string> = {}
   for (const [index, line] of lines.entries()) {
@@ -273,11 +271,11 @@ function readHeaders(lines: readonly string[]): Record<string, string> {
   return headers
 }
 
-function isOurs(error: Error): boolean {
+function isClassified(error: Error): boolean {
   return error instanceof BrokerError || error instanceof UselessAnswer
 }
 
-/** What the system says, such as ECONNREFUSED. */
+/** Returns the system error code, such as ECONNREFUSED, or else the message. */
 function codeOf(error: Error): string {
   return (error as NodeJS.ErrnoException).code ?? error.message
 }
