@@ -1,4 +1,7 @@
-/** Fields as both layers write them: big endian, into a buffer that grows. Each layer adds its own kinds. */
+/**
+ * Writes big-endian fields into a growing buffer. The underlay and the overlay each extend it with their own field
+ * types.
+ */
 export class ByteFieldWriter {
   at = 0
   protected buffer: Buffer
@@ -7,7 +10,7 @@ export class ByteFieldWriter {
     this.buffer = Buffer.allocUnsafe(bytes)
   }
 
-  /** A copy of what was written: it may be kept. */
+  /** Returns a copy of the bytes written so far. */
   bytes(): Uint8Array {
     return new Uint8Array(this.buffer.subarray(0, this.at))
   }
@@ -27,7 +30,7 @@ export class ByteFieldWriter {
     this.at = this.buffer.writeDoubleBE(value, this.at)
   }
 
-  /** `length u32 | UTF-8`. */
+  /** Writes `length u32 | UTF-8`. */
   longText(text: string): void {
     const bytes = Buffer.byteLength(text)
     this.uint32(bytes)
@@ -50,8 +53,8 @@ export class ByteFieldWriter {
 }
 
 /**
- * Reads fields of bytes that anybody may have sent. What is not there or not allowed sets {@link bad} and gives a
- * harmless value: the caller looks once, at the end.
+ * Reads fields from untrusted bytes without throwing. A missing or invalid field sets {@link bad} and yields a default
+ * value, so the caller only has to check once, at the end.
  */
 export class ByteFieldReader {
   bad = false
@@ -65,7 +68,7 @@ export class ByteFieldReader {
     this.end = end
   }
 
-  /** Nothing, once something was bad. */
+  /** Number of unread bytes. 0 after a read has failed. */
   get left(): number {
     return this.bad ? 0 : this.end - this.at
   }
@@ -87,7 +90,7 @@ export class ByteFieldReader {
     return this.take(bytes) ? this.buffer.toString('utf8', this.at - bytes, this.at) : ''
   }
 
-  /** Goes behind the next bytes; false, and bad, where there are not so many. */
+  /** Advances by `bytes`. If fewer remain, sets {@link bad} and returns false. */
   protected take(bytes: number): boolean {
     if (this.bad || this.at + bytes > this.end) {
       this.bad = true

@@ -7,35 +7,38 @@ import type { HostRecord, HostState, HostView, UnderlayHost } from './underlay/i
 export interface Member {
   name: string
   id: HostId
-  /** Of gossip. */
+  /** The node's gossip address. */
   address: string
-  /** Null: it tells none. */
+  /** The node's RPC address, or null if it advertises none. */
   rpc: string | null
   state: HostState
-  /** True if the state is `dead` because the node was stopped cleanly. Absent in the answer of an older release. */
+  /** True if the state is `dead` because the node was stopped cleanly. Absent in responses from older releases. */
   stopped?: boolean
-  /** Since when it has been in this state, as this node heard: ISO 8601. */
+  /** When the node entered this state, as observed by the local node (ISO 8601). */
   since: string
   version: string
   zone: string | null
   roles: readonly string[]
   incarnation: number
-  /** This very node. */
+  /** True for the local node. */
   self: boolean
 }
 
 export interface MemberList {
   cluster: {
     name: string
-    /** Null: this node is in no cluster yet. */
+    /** Null until this node has joined a cluster. */
     id: string | null
   }
   members: Member[]
 }
 
-/** The nodes with what they tell of themselves, and since when they have been in their state. */
+/** Builds the member list that operators see from the gossip state and each node's metadata. */
 export class Roster {
-  /** Whether a node was decommissioned for ever: a dead one cannot say that it has left. */
+  /**
+   * Tests whether a node was decommissioned. Such a node is shown as `left` even if it died before it could announce
+   * that.
+   */
   isGone: (id: HostId) => boolean = () => false
   readonly #underlay: UnderlayHost
   readonly #clock: Clock
@@ -49,7 +52,7 @@ export class Roster {
     this.#startedMs = clock.now()
   }
 
-  /** By name, this very node among them. */
+  /** Returns all members, including the local node, sorted by name. */
   list(): MemberList {
     const { self, cluster } = this.#underlay
     const nowMs = this.#clock.now()

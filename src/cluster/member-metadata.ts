@@ -1,22 +1,23 @@
+import type { HostId } from '../base/ids.ts'
 import type { HostRecord, Metadata, UnderlayPort } from './underlay/index.ts'
 import { addressOf, endpointOf } from './underlay/shell/addresses.ts'
 
-/** What a node tells the others of itself, in the metadata of its host. */
+/** The facts that a node advertises about itself in its gossip metadata. */
 export interface NodeIdentity {
   name: string
   version: string
-  /** Null: not told. */
+  /** Null if no zone is configured. */
   zone: string | null
-  /** The services that it runs. */
+  /** The services that the node runs. */
   roles: readonly string[]
   /**
-   * Where its rpc listener is: `host:port`, or a port alone, at the address of the host, which may change while it
-   * runs. Null: not told.
+   * The address of the node's RPC listener, or null if it advertises none. Either `host:port`, or only a port, which is
+   * then combined with the node's gossip IP address because that may change at run time.
    */
   rpc: string | null
 }
 
-/** Each entry costs of the 512 bytes that a host may tell. */
+/** Encodes an identity as gossip metadata, which is limited to 512 bytes in total. */
 export function metadataOf({ name, version, zone, roles, rpc }: NodeIdentity): Metadata {
   const entries: [string, string | null][] = [
     ['name', name],
@@ -28,7 +29,7 @@ export function metadataOf({ name, version, zone, roles, rpc }: NodeIdentity): M
   return new Map(entries.filter((entry): entry is [string, string] => entry[1] !== null))
 }
 
-/** What that host tells; a host of another version may tell less. */
+/** Decodes a node's gossip metadata. Nodes of other versions may omit entries, so each has a default. */
 export function identityOf({ metadata, id }: HostRecord): NodeIdentity {
   return {
     name: metadata.get('name') ?? id,
@@ -39,13 +40,19 @@ export function identityOf({ metadata, id }: HostRecord): NodeIdentity {
   }
 }
 
-/** Hosts that are not known to be dead, this one among them. */
+/** Returns the nodes that are alive or suspect, including the local node. */
 export function livingHosts(underlay: Pick<UnderlayPort, 'self' | 'members'>): HostRecord[] {
   const others = underlay.members().filter(({ state }) => state === 'alive' || state === 'suspect')
   return [underlay.self, ...others]
 }
 
-/** `host:port` of its rpc listener; null where it tells none. */
+/** True if a node has announced a clean stop or has left the cluster. */
+export function hasStopped(underlay: Pick<UnderlayPort, 'member'>, id: HostId): boolean {
+  const member = underlay.member(id)
+  return member !== null && (member.stopped === true || member.state === 'left')
+}
+
+/** Returns the `host:port` of a node's RPC listener, or null if it advertises none. */
 export function rpcAddressOf(host: HostRecord): string | null {
   const rpc = host.metadata.get('rpc') ?? ''
   if (!/^\d+$/.test(rpc)) return rpc === '' ? null : rpc

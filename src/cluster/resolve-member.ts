@@ -1,9 +1,9 @@
 import type { Member } from './member-list.ts'
 
-/** So much of an id is shown in tables, and is enough to name its node. */
+/** Length of the id prefix that tables show. It is also the shortest prefix accepted as a reference to a node. */
 export const ID_LETTERS = 8
 
-/** The nodes that an operator means by an id, a name, or the beginning of an id: the first of these that anybody has. */
+/** Finds the members that an operator's argument refers to. Tries the full id, then the name, then an id prefix. */
 export function membersNamed(members: readonly Member[], text: string): readonly Member[] {
   const byId = members.filter(({ id }) => id === text)
   if (byId.length > 0) return byId

@@ -1,24 +1,24 @@
-/** What a node may be asked to do, in the order in which it is told. */
+/** The roles that a node can have, in display order. */
 export const ROLES = ['mqtt', 'dist', 'inbox', 'retain', 'api'] as const
 
-/** Those whose ranges a node holds. */
+/** The roles that store ranges. */
 export const STATEFUL_ROLES = ['dist', 'inbox', 'retain'] as const
 
-/** Those that match messages, clients' and wills', and so follow all subscriptions. */
+/** The roles that match published messages or wills against subscriptions, and so need a copy of all routes. */
 const MATCHING_ROLES = ['mqtt', 'inbox'] as const
 export const MATCHING: string = MATCHING_ROLES.join()
 
-/** It has all subscriptions, or is about to. */
+/** True if a node with these roles matches messages, and so keeps a copy of all routes. */
 export function matches(roles: readonly string[]): boolean {
   return MATCHING_ROLES.some((role) => roles.includes(role))
 }
 
-/** Services that a node with these roles takes part in, as other nodes find them. */
+/** Returns the service names under which other nodes discover a node with these roles. */
 export function servicesOf(roles: readonly string[]): readonly string[] {
   return ROLES.filter((role) => role !== 'api' && roles.includes(role))
 }
 
-/** It may be asked to hold ranges, so that it may begin a cluster as well. */
+/** True if a node with these roles can hold replicas. Only such a node may found a cluster. */
 export function isStateful(roles: readonly string[]): boolean {
   return STATEFUL_ROLES.some((role) => roles.includes(role))
 }

@@ -1,19 +1,19 @@
-/** What traffic rules choose nodes by. */
+/** Maximum number of tags per node. Traffic rules select nodes by their tags. */
 export const TAGS_MAX = 16
 const TAG = /^[\w.:/-]{1,64}$/
 const ZONE = 'zone='
 
-/** A node's own. */
+/** True if the text is valid as a node's tag. */
 export function isTag(text: string): boolean {
   return TAG.test(text)
 }
 
-/** A rule may also name a zone. */
+/** True if the text is valid as a tag in a traffic rule, which may also be `zone=NAME`. */
 export function isRuleTag(text: string): boolean {
   return isTag(text.startsWith(ZONE) ? text.slice(ZONE.length) : text)
 }
 
-/** All that a node is found by: its zone is a tag as well. */
+/** Returns all tags that select a node: its own tags, and `zone=NAME` if it has a zone. */
 export function tagsOf({ zone, tags }: { zone: string | null; tags: readonly string[] }): string[] {
   return [...(zone === null ? [] : [ZONE + zone]), ...tags]
 }

@@ -5,18 +5,18 @@ import type { Agent, AgentEvent, AgentMember } from './contract.ts'
 import type { EntryEvent, MemberView, Write } from './core/index.ts'
 import { encodeMetadata } from './metadata.ts'
 
-/** What an agent needs of the overlay. */
+/** The overlay operations that an agent uses. */
 export interface AgentComponents {
   readonly self: HostId
   members(agent: string): MemberView[]
   write(write: Write): void
-  /** Never fails: who cannot be read has none. */
+  /** Decodes a member's metadata. Malformed bytes yield empty metadata. */
   decode(metadata: Uint8Array): Metadata
 }
 
 type MemberEvent = Extract<EntryEvent, { agent: string }>
 
-/** One agent as this host sees it: keeps what it was told, so that asking costs nothing. */
+/** The local view of one agent. It caches the member list, so that `members()` is free. */
 export class AgentGroup implements Agent {
   readonly name: string
   readonly #overlay: AgentComponents
@@ -46,7 +46,7 @@ export class AgentGroup implements Agent {
     if (!this.joined) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `Cannot change the metadata in agent "${this.name}": this host has not joined it; join first`,
+        `Cannot update the metadata in agent "${this.name}": this node has not joined it`,
       )
     }
     this.join(metadata)
@@ -61,20 +61,20 @@ export class AgentGroup implements Agent {
     return () => this.#watchers.delete(watcher)
   }
 
-  /** News of this agent. */
+  /** Applies a membership event of this agent and notifies the watchers. */
   told(event: MemberEvent): void {
     const { host } = event
     const others = this.#members.filter((member) => member.host !== host)
     if (event.type === 'member-left') {
       this.#members = others
-      return this.#tell({ type: 'left', host })
+      return this.#notify({ type: 'left', host })
     }
     const member: AgentMember = { host, metadata: this.#overlay.decode(event.metadata) }
     this.#members = [...others, member].sort(byHost)
-    this.#tell({ type: event.type === 'member-joined' ? 'joined' : 'changed', member })
+    this.#notify({ type: event.type === 'member-joined' ? 'joined' : 'changed', member })
   }
 
-  #tell(event: AgentEvent): void {
+  #notify(event: AgentEvent): void {
     for (const watcher of this.#watchers) watcher(event)
   }
 }

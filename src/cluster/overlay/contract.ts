@@ -1,9 +1,12 @@
-/** What the layers above see of the overlay. Everything here is a hint and answers at once. Bytes that are given are not changed. */
+/**
+ * The overlay's interface to the layers above. All methods are synchronous, and all data is an eventually consistent
+ * hint. Byte arrays must not be modified.
+ */
 
 import type { HostId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 
-/** A host that takes part in an agent. */
+/** A node that has joined an agent. */
 export interface AgentMember {
   readonly host: HostId
   readonly metadata: Metadata
@@ -12,21 +15,27 @@ export interface AgentMember {
 export type AgentEvent =
   | { type: 'joined'; member: AgentMember }
   | { type: 'changed'; member: AgentMember }
-  /** It left, or its host died, left or was started anew. */
+  /** The node left the agent, or it died, left the cluster or restarted. */
   | { type: 'left'; host: HostId }
 
-/** A named group of hosts; each is in it once. */
+/** A named group of nodes, used for service discovery. A node can be a member only once. */
 export interface Agent {
   readonly name: string
-  /** This host takes part from now on, or with other metadata: at most 16 KiB. */
+  /** Adds this node to the agent, or replaces its metadata. The metadata may be at most 16 KiB. */
   join(metadata: Metadata): void
-  /** Replaces the metadata of this host, which has joined. */
+  /** Replaces this node's metadata. Throws if it has not joined. */
   update(metadata: Metadata): void
   leave(): void
   readonly joined: boolean
-  /** By host, this one among them if it has joined. The same array until something changes. */
+  /**
+   * Returns the members sorted by node id, including this node if it has joined. The array is the same until the
+   * membership changes.
+   */
   members(): readonly AgentMember[]
-  /** Each change, after `members()` shows it. The returned function ends it. A watcher must not throw. */
+  /**
+   * Calls `watcher` for each change, after `members()` reflects it. The watcher must not throw. Returns a function that
+   * removes it.
+   */
   watch(watcher: (event: AgentEvent) => void): () => void
 }
 
@@ -38,29 +47,38 @@ export interface KeyEntry {
 
 export type KeyEvent =
   | ({ type: 'set' } & KeyEntry)
-  /** Deleted, or its host died, left or was started anew. */
+  /** The key was deleted, or its owner died, left the cluster or restarted. */
   | { type: 'deleted'; host: HostId; key: string }
 
-/** What each host says under keys of its own. Gone with the host; said again by whoever is started anew. */
+/**
+ * Key-value pairs that each node publishes in its own namespace. They disappear when their owner dies, and it must set
+ * them again after a restart.
+ */
 export interface Keys {
-  /** Keys up to 256 bytes, values up to 16 KiB, which are copied; all of one host up to 1 MiB and 8,192 keys. */
+  /** Publishes a copy of the value. Limits: 256 bytes per key, 16 KiB per value, and 1 MiB and 8,192 keys per node. */
   set(key: string, value: Uint8Array): void
   delete(key: string): void
-  /** What that host says; null: nothing. */
+  /** Returns the value that a node has published under a key, or null. */
   get(host: HostId, key: string): Uint8Array | null
   entries(prefix: string): KeyEntry[]
-  /** Each change of keys that begin so, of this host too. The returned function ends it. A watcher must not throw. */
+  /**
+   * Calls `watcher` for each change of a key with this prefix, including local ones. The watcher must not throw.
+   * Returns a function that removes it.
+   */
   watch(prefix: string, watcher: (event: KeyEvent) => void): () => void
 }
 
 export type HintEvent =
   | { type: 'set'; key: string; value: Uint8Array; by: HostId }
-  /** Deleted, or its time is over. */
+  /** The hint was deleted or has expired. */
   | { type: 'deleted'; key: string }
 
-/** What all hosts write: the last writer wins, by hybrid logical clock. */
+/** A map that all nodes can write. Conflicts are resolved by last writer wins, using hybrid logical timestamps. */
 export interface Hints {
-  /** Keys up to 256 bytes, values up to 1 KiB; over after `ttlMs`, an hour at most: set it again where it is to last. */
+  /**
+   * Sets a hint that expires after `ttlMs`, at most one hour. Set it again to keep it. Limits: 256 bytes per key and 1
+   * KiB per value.
+   */
   set(key: string, value: Uint8Array, ttlMs: number): void
   delete(key: string): void
   get(key: string): Uint8Array | null

@@ -3,7 +3,10 @@ import type { Input } from './core/index.ts'
 
 type HostInput = Extract<Input, { type: 'host-up' | 'host-down' }>
 
-/** What news of the underlay mean here; null: nothing. A suspect is kept until it is dead. */
+/**
+ * Translates an underlay notice into an overlay input, or returns null if it is irrelevant. Suspect members count as
+ * up.
+ */
 export function hostInput(notice: UnderlayNotice): HostInput | null {
   switch (notice.type) {
     case 'joined':

@@ -2,7 +2,7 @@ import type { Metadata } from '../underlay/index.ts'
 import { FieldReader, FieldWriter } from './core/bytes.ts'
 import { VALUE_BYTES_MAX } from './core/options.ts'
 
-/** Pairs of texts, each with its length. */
+/** Encodes metadata as alternating length-prefixed keys and values. */
 export function encodeMetadata(metadata: Metadata): Uint8Array {
   const writer = new FieldWriter()
   for (const [key, value] of metadata) {
@@ -12,7 +12,7 @@ export function encodeMetadata(metadata: Metadata): Uint8Array {
   return writer.bytes()
 }
 
-/** Null: malformed. */
+/** Decodes metadata. Returns null if it is malformed. */
 export function decodeMetadata(bytes: Uint8Array): Metadata | null {
   const reader = new FieldReader(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
   const metadata = new Map<string, string>()

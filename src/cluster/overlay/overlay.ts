@@ -19,26 +19,26 @@ import { collectOverlay } from './metrics.ts'
 import { PrefixWatchers } from './watchers.ts'
 
 export interface OverlaySetup {
-  /** It has started, and nobody else receives its payloads. */
+  /** A started underlay that has no other payload receiver. */
   underlay: UnderlayPort
   clock: Clock
   random: Random
-  /** For tests; default: LAN. */
+  /** Overrides of the `LAN` defaults, for tests. */
   options?: Partial<OverlayOptions>
 }
 
 const REFUSALS: Readonly<Record<Refusal, [ErrorCode, string]>> = {
-  key: ['INVALID_ARGUMENT', 'names have 1 to 256 bytes of well-formed text'],
-  value: ['INVALID_ARGUMENT', 'values have at most 16 KiB, those of hints 1 KiB'],
-  ttl: ['INVALID_ARGUMENT', 'a hint lives for 1 ms to 1 h'],
-  full: ['QUOTA_EXCEEDED', 'this host says 1 MiB and 8,192 keys at most; delete some'],
+  key: ['INVALID_ARGUMENT', 'names must be 1 to 256 bytes of well-formed text'],
+  value: ['INVALID_ARGUMENT', 'values may be at most 16 KiB, and hint values 1 KiB'],
+  ttl: ['INVALID_ARGUMENT', 'the lifetime of a hint must be from 1 ms to 1 h'],
+  full: ['QUOTA_EXCEEDED', 'a node may publish at most 1 MiB and 8,192 keys; delete some'],
 }
 
 /**
- * Agents, keys and hints of one host, on its underlay: drives the core, and decides nothing.
+ * Runs the overlay state machine on top of an underlay, and exposes its agents, keys and hints.
  *
- * What is written here is seen here at once, and by the others a little later. Watchers are told in the order in which
- * things happened, also where a watcher lets more happen.
+ * A write is visible locally right away, and on other nodes after a short delay. Watchers receive events in order, even
+ * if a watcher causes further events.
  */
 export class Overlay implements MetricSource {
   readonly keys: Keys
@@ -51,7 +51,7 @@ export class Overlay implements MetricSource {
   readonly #hintWatchers = new PrefixWatchers<HintEvent>()
   readonly #unwatch: () => void
   #events: OverlayEvent[] = []
-  #telling = false
+  #dispatching = false
   #metadataMalformed = 0
   #wakeAtMs = Number.POSITIVE_INFINITY
   #cancelWake: () => void = () => {}
@@ -85,10 +85,10 @@ export class Overlay implements MetricSource {
       if (input !== null) this.#step(input)
     })
     underlay.onPayload((from, payload) => this.#step({ type: 'payload', from, payload }))
-    this.#plan()
+    this.#scheduleTick()
   }
 
-  /** The same for each call with this name. */
+  /** Returns the agent with this name. Repeated calls return the same object. */
   agent(name: string): Agent {
     const known = this.#agents.get(name)
     if (known !== undefined) return known
@@ -102,7 +102,9 @@ export class Overlay implements MetricSource {
     return agent
   }
 
-  /** Says and hears nothing any more. The others keep what this host said until the underlay shows that it is gone. */
+  /**
+   * Stops sending and receiving. Other nodes keep this node's entries until the underlay reports it as dead or left.
+   */
   stop(): void {
     this.#stopped = true
     this.#cancelWake()
@@ -134,12 +136,12 @@ export class Overlay implements MetricSource {
     this.#core.step(input, this.#now())
     const { payloads, events } = this.#core.ready()
     for (const { to, bytes } of payloads) this.#underlay.sendPayload(to, bytes)
-    this.#plan()
+    this.#scheduleTick()
     this.#events.push(...events)
-    this.#tellAll()
+    this.#dispatchEvents()
   }
 
-  #plan(): void {
+  #scheduleTick(): void {
     const deadlineMs = this.#core.deadlineMs()
     if (deadlineMs === this.#wakeAtMs) return
     this.#cancelWake()
@@ -150,17 +152,17 @@ export class Overlay implements MetricSource {
     })
   }
 
-  #tellAll(): void {
-    if (this.#telling) return
-    this.#telling = true
+  #dispatchEvents(): void {
+    if (this.#dispatching) return
+    this.#dispatching = true
     try {
-      for (let event = this.#events.shift(); event !== undefined; event = this.#events.shift()) this.#tell(event)
+      for (let event = this.#events.shift(); event !== undefined; event = this.#events.shift()) this.#dispatch(event)
     } finally {
-      this.#telling = false
+      this.#dispatching = false
     }
   }
 
-  #tell(event: OverlayEvent): void {
+  #dispatch(event: OverlayEvent): void {
     switch (event.type) {
       case 'member-joined':
       case 'member-changed':

@@ -1,4 +1,4 @@
-/** Who watches keys that begin with some text. */
+/** A set of watchers, each of which receives the events for keys with its prefix. */
 export class PrefixWatchers<Event extends { key: string }> {
   readonly #watchers = new Set<{ prefix: string; watcher: (event: Event) => void }>()
 

@@ -1,79 +1,91 @@
-/** What the layers above see of the underlay, and what the composition root gives it. */
+/** The underlay's interface to the layers above, and the options of its driver. */
 
 import type { Clock, Random } from '../../base/clock.ts'
 import type { HostId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ClusterIdentity, HostRecord, HostView, Metadata, SwimOptions, UnderlayEvent } from './core/index.ts'
 
-/** All that the core tells but payloads, which have a way of their own. */
+/** All events of the core except payloads, which are delivered through `onPayload`. */
 export type UnderlayNotice = Exclude<UnderlayEvent, { type: 'payload' }>
 
-/** The hosts of the cluster, as this one sees them: a hint, never a decision. Everything here answers at once. */
+/**
+ * The local view of the cluster's membership. It is only a hint and must not decide anything safety-critical. All
+ * methods are synchronous.
+ */
 export interface UnderlayPort {
-  /** This host, as it tells the others. */
+  /** This node's member record. */
   readonly self: HostRecord
-  /** Null: not in a cluster yet, or changing over to another one. */
+  /** Null before the node has joined a cluster, and while it switches to another. */
   readonly cluster: ClusterIdentity | null
-  /** All hosts but this one, also the dead and those who left, for a day. */
+  /** Returns all other members. Those that are dead or have left stay listed for a day. */
   members(): HostView[]
   member(host: HostId): HostView | null
-  /** Each change, after `members()` shows it. The returned function ends it. A listener must not throw. */
+  /**
+   * Calls `listener` for each change, after `members()` reflects it. The listener must not throw. Returns a function
+   * that removes it.
+   */
   on(listener: (notice: UnderlayNotice) => void): () => void
-  /** Replaces what this host tells of itself: at most 512 bytes, METADATA_BYTES_MAX. */
+  /** Replaces this node's metadata, which may be at most METADATA_BYTES_MAX (512) bytes. */
   setMetadata(metadata: Metadata): void
   /**
-   * For the layer above on another host: at most PAYLOAD_BYTES_MAX, in one datagram up to PAYLOAD_DATAGRAM_BYTES, over
-   * TCP above. May be lost, doubled, overtaken; lost and counted where the host is not alive or suspect. The bytes are
-   * copied before this returns.
+   * Sends up to PAYLOAD_BYTES_MAX bytes to the overlay on another node: in a datagram up to PAYLOAD_DATAGRAM_BYTES,
+   * otherwise over TCP. Payloads may be lost, duplicated or reordered, and are dropped and counted unless the node is
+   * alive or suspect. The bytes are copied before the call returns.
    */
   sendPayload(to: HostId, payload: Uint8Array): void
-  /** Payloads of hosts of our cluster. One receiver: a second one is our mistake. The bytes belong to the receiver. */
+  /** Registers the only receiver of payloads, which then owns the bytes. A second call fails an assertion. */
   onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void
-  /** A layer above lost its way to this host: it is probed next. */
+  /** Reports that a higher layer has lost its connection to a node, which is then probed next. */
   doubt(host: HostId): void
 }
 
 export interface UnderlayHostOptions {
-  /** `cluster.name`: printable ASCII, at most 64 letters. */
+  /** `cluster.name`: at most 64 printable ASCII characters. */
   clusterName: string
-  /** `cluster.host`: where to listen, UDP and TCP; an IP address or a name of one. `0.0.0.0`: all of IPv4, `::`: all. */
+  /**
+   * `cluster.host`: the IP address or host name to listen on, for UDP and TCP. `0.0.0.0` means all IPv4 addresses, and
+   * `::` all addresses.
+   */
   host: string
-  /** `cluster.port`; 0: any that is free. */
+  /** `cluster.port`. 0 picks a free port. */
   port: number
   /**
-   * `cluster.advertise`: where others find this host, `host`, `host:port` or `[ip6]:port`. Null: `host`, or where that
-   * stands for all addresses, the one from which the way to the first seed goes out.
+   * `cluster.advertise`: the address that other nodes use, as `host`, `host:port` or `[ip6]:port`. Null means the
+   * listen address or, if that is a wildcard, the source address of the route to the first seed.
    */
   advertise: string | null
-  /** `cluster.seeds`: each `host:port`, `host` (then `port` is ours) or `[ip6]:port`. A name stands for all its addresses. */
+  /**
+   * `cluster.seeds`: each is `host:port`, `[ip6]:port`, or `host` with our own port. A name expands to all its
+   * addresses.
+   */
   seeds: readonly string[]
-  /** `cluster.expect`; 0: not set. */
+  /** `cluster.expect`, or 0 if unset. */
   expect: number
-  /** `cluster.secret`: the first encrypts, all decrypt. At most 8; none: packets are plain. */
+  /** `cluster.secret`: up to 8 secrets. The first encrypts, and all decrypt. Without any, packets are not encrypted. */
   secrets: readonly string[]
-  /** `cluster.insecure`: beyond loopback without a secret. */
+  /** `cluster.insecure`: allows listening on a non-loopback address without a secret. */
   insecure: boolean
-  /** Links are authenticated by certificates: beyond loopback without a secret, too. */
+  /** True if RPC links use mutual TLS, which also allows a non-loopback address without a secret. */
   mutualTls: boolean
-  /** Of the data folder. */
+  /** The node id, stored in the data directory. */
   hostId: HostId
-  /** Where what must survive a restart is kept: a file in the data folder. */
+  /** Path of the file in the data directory that holds the persistent membership state. */
   statePath: string
   metadata: Metadata
-  /** Whether users' data are on this host: see {@link UnderlayHostOptions.dissolve}, and setUserData(). */
+  /** True if the node holds user data at start. See {@link UnderlayHostOptions.dissolve} and setUserData(). */
   userData: boolean
   /**
-   * This host founded a cluster in which nobody else ever was, and now meets its older one: wipe what was founded here.
-   * False: there are users' data after all, and both clusters stay.
+   * Wipes the single-node cluster that this node founded, so that it can join an older one. Resolves with false if
+   * there is user data, in which case both clusters are kept.
    */
   dissolve: () => Promise<boolean>
-  /** The host cannot go on: its id is in use elsewhere, or its state cannot be written. It is silent from now on. */
+  /** Called if the node id is in use elsewhere or the state cannot be written. The underlay has then stopped. */
   fatal: (error: Error) => void
   log: Logger
   clock: Clock
   random: Random
-  /** For tests; default: LAN. */
+  /** Overrides of the `LAN` defaults, for tests. */
   swim?: Partial<SwimOptions>
-  /** All addresses of a name; throws where there is none. Default: as the system resolves names. */
+  /** Resolves a name to all its addresses, and throws if there are none. Defaults to the system resolver. */
   resolve?: (name: string) => Promise<string[]>
 }

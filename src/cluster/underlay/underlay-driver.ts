@@ -34,28 +34,28 @@ import { bindSockets, type Sockets } from './shell/sockets.ts'
 import { type SavedState, StateFile } from './shell/state-file.ts'
 import { DATAGRAM_BYTES_MAX, Transport } from './shell/transport.ts'
 
-/** Beyond the time that leaving takes. */
+/** Extra time that a stop waits for the departure announcement, beyond `leaveMs`. */
 const DEPARTURE_GRACE_MS = 500
 
-/** What is there between start and stop. */
+/** The state that exists only between `start` and `stop`. */
 interface Running {
   core: Underlay
   transport: Transport
-  whereabouts: Whereabouts
+  resolver: Whereabouts
   lag: LagMeter
 }
 
 /**
- * One host of a cluster on real sockets: drives the core, and decides nothing.
+ * Runs the underlay state machine on real sockets, timers and disk. It contains no protocol logic.
  *
- * Datagrams, TCP frames, the seeds' addresses and time go in; what `ready()` gives is done in its order: the disk first
- * where a cluster's id changed, then the packets, then the listeners.
+ * It feeds in datagrams, TCP frames, seed addresses and ticks, and performs the effects in this order: persist a
+ * changed cluster id, send packets, notify listeners.
  */
 export class UnderlayHost implements UnderlayPort, MetricSource {
   readonly #options: UnderlayHostOptions
   readonly #swim: SwimOptions
   readonly #counters = new ShellCounters()
-  readonly #narrator: Narrator
+  readonly #membershipLog: Narrator
   readonly #state: StateFile
   readonly #listeners = new Set<(notice: UnderlayNotice) => void>()
   #receiver: ((from: HostId, payload: Uint8Array) => void) | null = null
@@ -63,7 +63,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
   #saved: SavedState | null = null
   #lastSelf: HostRecord | null = null
   #events: Ready['events'] = []
-  #telling = false
+  #dispatching = false
   #lookingUp = false
   #wakeAtMs = Number.POSITIVE_INFINITY
   #cancelWake: () => void = () => {}
@@ -72,19 +72,19 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
 
   constructor(options: UnderlayHostOptions) {
     this.#options = options
-    // An encrypted packet is longer than what the core makes.
+    // Leave space for the encryption overhead.
     this.#swim = { ...LAN, ...options.swim, packetBytesMax: DATAGRAM_BYTES_MAX - SEAL_BYTES }
-    this.#narrator = new Narrator(options.log, options.clock, options.clusterName, options.seeds)
+    this.#membershipLog = new Narrator(options.log, options.clock, options.clusterName, options.seeds)
     this.#state = new StateFile(options.statePath)
   }
 
   /**
-   * Listens, and begins to look for the others. Whether there is a cluster then, `cluster` and the notices tell.
-   * @param prepare runs when this life's incarnation is on disk and nobody has heard of it yet; gives the metadata that
-   *   the host begins with, in place of that of its options
+   * Binds the sockets and starts discovery. It does not wait for a cluster: watch `cluster` and the notices for that.
+   * @param prepare runs after the new incarnation has been persisted and before it is announced; returns the initial
+   * metadata, which replaces that of the options
    */
   async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
-    assert(this.#running === null, 'A host starts once')
+    assert(this.#running === null, 'The underlay can only be started once')
     const seeds = checkOptions(this.#options)
     const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveName)
     checkExposure(ip, this.#options)
@@ -97,14 +97,14 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
     const sockets = await bindSockets(ip, this.#options.port)
     try {
-      const whereabouts = new Whereabouts(this.#options, seeds, sockets)
-      const address = await whereabouts.first()
+      const resolver = new Whereabouts(this.#options, seeds, sockets)
+      const address = await resolver.first()
       const core = this.#makeCore(address, metadata)
       const transport = this.#makeTransport(sockets, envelope)
       this.#running = {
         core,
         transport,
-        whereabouts,
+        resolver,
         lag: new LagMeter(this.#options.clock, (lagMs) => this.#step({ type: 'lag', lagMs })),
       }
     } catch (error) {
@@ -113,13 +113,13 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
       throw error
     }
     this.#running.lag.start()
-    this.#sayWhere(ip, envelope.encrypts)
+    this.#logListening(ip, envelope.encrypts)
     this.#perform()
   }
 
   /**
-   * `pause`: the others expect this host back. `leave`: it goes for ever, and its data folder cannot start again.
-   * Resolves when they were told, and all is closed and on the disk.
+   * Announces the shutdown, closes the sockets and flushes the state file. After `pause`, the other nodes expect this
+   * one back. After `leave`, it is removed permanently and its data directory cannot be started again.
    */
   async stop(how: 'pause' | 'leave' = 'pause'): Promise<void> {
     if (this.#running !== null) {
@@ -132,7 +132,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
 
   get self(): HostRecord {
     const self = this.#running?.core.self ?? this.#lastSelf
-    assert(self !== null, 'A host that never ran has no record')
+    assert(self !== null, 'The underlay has no member record before it has started')
     return self
   }
 
@@ -140,7 +140,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     return this.#running?.core.cluster ?? null
   }
 
-  /** 0 is well, 7 is worst: see LocalHealth. */
+  /** The local health score, from 0 (healthy) to 7. See LocalHealth. */
   get healthScore(): number {
     return this.#running?.core.healthScore ?? 0
   }
@@ -153,7 +153,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     return this.#running?.core.member(host) ?? null
   }
 
-  /** How long the host has been alive, suspect, dead or left, as far as is known here, in ms. Null: never heard of. */
+  /** Returns how long a member has been in its state in the local view, or null if it is unknown. */
   stateAgeMs(host: HostId): number | null {
     return this.#running?.core.stateAgeMs(host, this.#options.clock.monotonic()) ?? null
   }
@@ -164,7 +164,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
   }
 
   onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void {
-    assert(this.#receiver === null, 'There is one receiver of payloads')
+    assert(this.#receiver === null, 'Only one payload receiver may be registered')
     this.#receiver = receiver
   }
 
@@ -181,21 +181,26 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     this.#step({ type: 'doubt', host })
   }
 
-  /** A cluster with users' data never dissolves into an older one. */
+  /** Reports whether the node holds user data. A cluster with user data is never dissolved into an older one. */
   setUserData(present: boolean): void {
     this.#step({ type: 'user-data', present })
   }
 
-  /** After `formed`: what the founder has to do is done, and on disk. Until then `cluster` says that it is founding. */
+  /**
+   * Call after a `formed` notice, once the new cluster has been initialized and persisted. Clears `cluster.founding`.
+   */
   founded(): void {
     this.#step({ type: 'founded' })
   }
 
-  /** From now on the first encrypts and all decrypt. First add the new one last everywhere, then first, then alone. */
+  /**
+   * Replaces the secrets. The first encrypts, and all decrypt. To rotate, apply each step on all nodes: append the new
+   * secret, move it to the front, then remove the old one.
+   */
   async setSecrets(secrets: readonly string[]): Promise<void> {
     checkSecrets(secrets)
     const running = this.#running
-    assert(running !== null, 'Secrets change while the host runs')
+    assert(running !== null, 'Secrets can only be changed while the underlay is running')
     const before = running.transport.envelope
     if (secrets.length > 0 !== before.encrypts)
       throw new BrokerError('CONFIG_INVALID', 'cluster.secret cannot be set or removed while the node runs')
@@ -211,11 +216,11 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
-    const whereabouts = new Whereabouts(this.#options, seeds, sockets)
+    const resolver = new Whereabouts(this.#options, seeds, sockets)
     // A name server may be slow, so the seeds are only looked up if no peer is known.
     const [ownAddress, contacts] = await Promise.all([
-      whereabouts.first(),
-      saved.peers.length > 0 ? saved.peers : whereabouts.seedsSoon(),
+      resolver.first(),
+      saved.peers.length > 0 ? saved.peers : resolver.seedsSoon(),
     ]).catch((error) => {
       sockets.udp.close()
       sockets.tcp.close()
@@ -256,28 +261,28 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
         datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
         request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
         exchanged: (exchange, bytes) => this.#step({ type: 'exchanged', exchange, bytes }),
-        // A replay may be the network's, and happens.
-        refused: (fault, from) => fault !== 'replayed' && this.#narrator.refused(fault, from),
+        // Replays are not logged, because networks duplicate packets in normal operation.
+        refused: (fault, from) => fault !== 'replayed' && this.#membershipLog.refused(fault, from),
       },
     })
   }
 
-  #sayWhere(ip: string, encrypted: boolean): void {
+  #logListening(ip: string, encrypted: boolean): void {
     const { log, clusterName } = this.#options
     const { address } = this.self
     const how = encrypted ? ', encrypted' : ''
     log.info(
       { address, clusterName, encrypted },
-      `Listening for hosts of cluster "${clusterName}" on ${address}, UDP and TCP${how}`,
+      `Listening for gossip of cluster "${clusterName}" on ${address}, UDP and TCP${how}`,
     )
     if (encrypted || isLoopback(ip)) return
     log.warn(
       { address },
-      'Gossip is not encrypted: whoever reaches this port can pretend to be a host; set cluster.secret',
+      'Gossip is not encrypted: anyone who can reach this port can impersonate a node; set cluster.secret',
     )
   }
 
-  /** Until the others were told, or should have been. */
+  /** Announces the shutdown. Resolves when the announcement is complete or has timed out. */
   #depart(forever: boolean): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#options.clock.after(this.#swim.leaveMs + DEPARTURE_GRACE_MS, resolve)
@@ -308,13 +313,13 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     this.#departed()
   }
 
-  /** The core counts what it refuses; here it is said who sent it. */
+  /** Passes a packet to the core. The core only counts rejected packets, so their sender is logged here. */
   #receive(input: Input, from: string): void {
     this.#step(input)
     if (this.#running === null) return
     const { foreignName, otherVersion } = this.#running.core.counters
-    if (foreignName !== this.#refusalsSeen.foreignName) this.#narrator.refused('foreign-name', from)
-    if (otherVersion !== this.#refusalsSeen.otherVersion) this.#narrator.refused('other-version', from)
+    if (foreignName !== this.#refusalsSeen.foreignName) this.#membershipLog.refused('foreign-name', from)
+    if (otherVersion !== this.#refusalsSeen.otherVersion) this.#membershipLog.refused('other-version', from)
     this.#refusalsSeen = { foreignName, otherVersion }
   }
 
@@ -332,27 +337,26 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     for (const exchange of ready.exchanges) running.transport.exchange(exchange)
     for (const answer of ready.answers) running.transport.answer(answer)
     if (ready.lookup) void this.#lookup(running)
-    this.#plan(running)
+    this.#scheduleTick(running)
     this.#events.push(...ready.events)
-    this.#tellAll()
+    this.#dispatchEvents()
   }
 
   async #lookup(running: Running): Promise<void> {
     if (this.#lookingUp) return
     this.#lookingUp = true
-    const { seeds, missing, own } = await running.whereabouts.lookup()
+    const { seeds, missing, own } = await running.resolver.lookup()
     this.#lookingUp = false
     if (this.#running !== running) return
     this.#counters.lookupsFailed += missing.length
-    if (missing.length > 0)
-      this.#options.log.debug({ names: missing }, `Seeds have no address now: ${missing.join(', ')}`)
+    if (missing.length > 0) this.#options.log.debug({ names: missing }, `Cannot resolve seeds: ${missing.join(', ')}`)
     this.#step({ type: 'seeds', addresses: seeds, complete: missing.length === 0 })
-    // The machine may have got another address meanwhile.
+    // The machine's IP address may have changed.
     if (this.#running === running && own !== null && own !== this.self.address)
       this.#step({ type: 'update', address: own })
   }
 
-  #plan(running: Running): void {
+  #scheduleTick(running: Running): void {
     const deadlineMs = running.core.deadlineMs()
     if (deadlineMs === this.#wakeAtMs) return
     this.#cancelWake()
@@ -366,14 +370,14 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     })
   }
 
-  /** False: it cannot be written, and this host ends. */
+  /** Persists the state. If that fails, stops the underlay and returns false. */
   #persist(persistent: Persistent): boolean {
     const { cluster } = this.#saved!
     const now = JSON.stringify(cluster) !== JSON.stringify(persistent.cluster)
     try {
       this.#save({ ...this.#saved!, ...persistent }, now)
     } catch (error) {
-      this.#options.log.error({ err: error }, 'This host stops: its cluster cannot be written to the disk')
+      this.#options.log.error({ err: error }, 'Cannot write the cluster identity to disk: stopping the node')
       this.#fail(error as Error)
       return false
     }
@@ -385,26 +389,29 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     if (now) return this.#state.writeNow(state)
     const { log, statePath } = this.#options
     this.#state.writeSoon(state, (error) =>
-      log.warn({ err: error }, `Cannot write "${statePath}": after a restart this host knows less of the others`),
+      log.warn({ err: error }, `Cannot write "${statePath}": the node may take longer to rejoin after a restart`),
     )
   }
 
-  /** In the order in which things happened, also where a listener lets more happen. */
-  #tellAll(): void {
-    if (this.#telling) return
-    this.#telling = true
+  /**
+   * Dispatches the queued events in order. Events caused by a listener are queued instead of being dispatched
+   * re-entrantly.
+   */
+  #dispatchEvents(): void {
+    if (this.#dispatching) return
+    this.#dispatching = true
     try {
       for (let event = this.#events.shift(); event !== undefined; event = this.#events.shift()) {
         if (event.type === 'payload') this.#receiver?.(event.from, event.payload)
-        else this.#tell(event)
+        else this.#notify(event)
       }
     } finally {
-      this.#telling = false
+      this.#dispatching = false
     }
   }
 
-  #tell(notice: UnderlayNotice): void {
-    this.#narrator.tell(notice)
+  #notify(notice: UnderlayNotice): void {
+    this.#membershipLog.tell(notice)
     for (const listener of this.#listeners) listener(notice)
     if (notice.type === 'departed') this.#departed()
     else if (notice.type === 'dissolve') void this.#dissolve()
@@ -418,7 +425,10 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
     try {
       done = await this.#options.dissolve()
     } catch (error) {
-      this.#options.log.error({ err: error }, 'Cannot wipe what was founded here: both clusters stay')
+      this.#options.log.error(
+        { err: error },
+        'Cannot wipe the local cluster: not joining the other cluster with the same name',
+      )
     }
     this.#step({ type: 'dissolved', done })
   }
@@ -427,7 +437,7 @@ export class UnderlayHost implements UnderlayPort, MetricSource {
 function duplicateError(hostId: HostId, address: Address): BrokerError {
   return new BrokerError(
     'CONFLICT',
-    `Cannot run: host id "${hostId}" is in use at ${address}, so this data directory is a copy of that node's; ` +
+    `Cannot start: node id "${hostId}" is in use at ${address}, so this data directory is a copy of that node's; ` +
       'start with an empty data directory, or stop the other node first',
   )
 }

@@ -8,29 +8,29 @@ import { type Change, makeDelta, Replica, type Source } from './peer-state.ts'
 import { entryBytes, parseKey } from './versioned-map.ts'
 import { positionBytes } from './wire.ts'
 
-/** So often somebody is asked for what is lacking; whatever fails then is left to the digests. */
-const ASKS = 5
-/** Of a delta, before its entries. */
+/** Attempts to request missing entries from a peer. After that, the periodic digests repair the gap. */
+const REQUEST_ATTEMPTS = 5
+/** Upper bound on the size of a delta without its entries. */
 const DELTA_HEAD_BYTES = 128
-/** Of a payload with a digest, before its positions. */
+/** Upper bound on the size of a digest payload without its positions. */
 const DIGEST_HEAD_BYTES = 16
 
 /**
- * The entries of all hosts, and how copies become equal: whoever hears where another stands sends what that one lacks,
- * and asks for what itself lacks. So the only thing that is ever told unasked is positions: of everybody, to one host,
- * now and then; of those with news, to some hosts, at once and for some rounds.
+ * Replicates every node's entries by Scuttlebutt anti-entropy. A node that receives a digest sends the entries that the
+ * sender lacks, and requests those that it lacks itself. Only digests are sent unsolicited: a full one to one random
+ * node periodically, and one of recent changes to several nodes for a few rounds.
  *
- * Which hosts and lives there are is the underlay's word alone; about all others nothing is kept.
+ * State is kept only for the processes that the underlay reports as members.
  */
 export class EntrySync {
   readonly own: OwnEntries
   readonly #context: Context
   readonly #replicas = new Map<HostId, Replica>()
   readonly #byMark = new Map<number, Source>()
-  /** Those whose news are still told. */
-  readonly #news = new Set<Source>()
-  /** What is lacking, who is asked for it, and how often still. */
-  readonly #asks = new Map<Replica, { whom: HostId; tries: number }>()
+  /** The sources whose recent changes are still being gossiped. */
+  readonly #recentlyChanged = new Set<Source>()
+  /** Pending requests for missing entries, with the peer to ask and the attempts left. */
+  readonly #requests = new Map<Replica, { whom: HostId; tries: number }>()
 
   constructor(host: HostId, life: number, context: Context) {
     this.#context = context
@@ -46,7 +46,7 @@ export class EntrySync {
     return this.#replicas.size
   }
 
-  /** Ourselves first. */
+  /** Iterates over the entries of all nodes, starting with this one. */
   *sources(): Generator<Source> {
     yield this.own
     yield* this.#replicas.values()
@@ -57,7 +57,7 @@ export class EntrySync {
   }
 
   get hasNews(): boolean {
-    return this.#news.size > 0 || this.#asks.size > 0
+    return this.#recentlyChanged.size > 0 || this.#requests.size > 0
   }
 
   up(host: HostId, life: number): void {
@@ -72,8 +72,8 @@ export class EntrySync {
     const replica = new Replica(host, life)
     this.#replicas.set(host, replica)
     this.#byMark.set(replica.mark, replica)
-    // Its own entries from itself: nobody sends them twice then.
-    this.#asks.set(replica, { whom: host, tries: ASKS })
+    // Request a new node's entries from that node only, so that they are not sent twice.
+    this.#requests.set(replica, { whom: host, tries: REQUEST_ATTEMPTS })
   }
 
   down(host: HostId): void {
@@ -81,60 +81,65 @@ export class EntrySync {
     if (replica === undefined) return
     this.#replicas.delete(host)
     this.#byMark.delete(replica.mark)
-    this.#news.delete(replica)
-    this.#asks.delete(replica)
+    this.#recentlyChanged.delete(replica)
+    this.#requests.delete(replica)
     for (const entry of replica.entries.values())
       this.#changed(host, { key: entry.key, previous: entry, entry: undefined })
   }
 
-  /** Null deletes. */
+  /** Writes a local entry. A null value deletes it. */
   write(key: string, value: Uint8Array | null, nowMs: number): void {
     const written = this.own.write(key, value, nowMs)
     if (written === null) return
     this.#changed(this.own.host, { key, previous: written.previous, entry: this.own.entries.get(key) })
-    this.#tell(this.own)
+    this.#startGossip(this.own)
   }
 
-  /** Where we stand with everybody, or with as many as fit a packet. */
+  /** Returns the positions for a full digest: those of all nodes, or as many as fit into a packet. */
   positions(nowMs: number): Position[] {
     const { options, random } = this.#context
-    const all = [...this.sources()].filter((source) => !isAsked(source, nowMs)).map((source) => source.position)
+    const all = [...this.sources()]
+      .filter((source) => !hasPendingRequest(source, nowMs))
+      .map((source) => source.position)
     const start = random.below(all.length)
     const chosen: Position[] = []
-    let room = options.packetBytesMax - DIGEST_HEAD_BYTES
+    let freeBytes = options.packetBytesMax - DIGEST_HEAD_BYTES
     for (let at = 0; at < all.length; at++) {
       const position = all[(start + at) % all.length]!
-      room -= positionBytes(position)
-      if (room < 0) break
+      freeBytes -= positionBytes(position)
+      if (freeBytes < 0) break
       chosen.push(position)
     }
     return chosen
   }
 
-  /** The news of this round, at most `bytes` of them; the others are first in the next. */
+  /**
+   * Returns up to `bytes` of recently changed positions for this gossip round. Those that do not fit go first in the
+   * next round.
+   */
   rumours(bytes: number): Position[] {
     const chosen: Position[] = []
-    let room = bytes - DIGEST_HEAD_BYTES
-    for (const source of [...this.#news]) {
+    let freeBytes = bytes - DIGEST_HEAD_BYTES
+    for (const source of [...this.#recentlyChanged]) {
       const { position } = source
-      room -= positionBytes(position)
-      if (room < 0) break
+      freeBytes -= positionBytes(position)
+      if (freeBytes < 0) break
       chosen.push(position)
-      this.#news.delete(source)
-      if (--source.rounds > 0) this.#news.add(source)
+      this.#recentlyChanged.delete(source)
+      if (--source.rounds > 0) this.#recentlyChanged.add(source)
     }
     return chosen
   }
 
-  /** Asks for what is lacking, and has not come since it was asked for. */
+  /** Sends the pending requests for missing entries, and repeats those that have timed out. */
   ask(nowMs: number): void {
     const { options, outbox } = this.#context
     let left = options.asksMax
-    for (const [replica, ask] of this.#asks) {
-      if (isAsked(replica, nowMs)) continue
+    for (const [replica, ask] of this.#requests) {
+      if (hasPendingRequest(replica, nowMs)) continue
       const { position } = replica
       if (ask.tries === 0 || position.version >= replica.askedVersion) {
-        this.#asks.delete(replica)
+        this.#requests.delete(replica)
         continue
       }
       if (left-- === 0) return
@@ -155,8 +160,8 @@ export class EntrySync {
         if (!(source instanceof Replica)) this.#refute(position.version)
         else if (this.#want(source, position.version, from, nowMs)) reply.want(source.position)
       }
-      const room = reply.room - DELTA_HEAD_BYTES
-      const delta = room > 0 ? makeDelta(source, position, room) : null
+      const freeBytes = reply.room - DELTA_HEAD_BYTES
+      const delta = freeBytes > 0 ? makeDelta(source, position, freeBytes) : null
       if (delta !== null) reply.add(delta, deltaBytes(delta))
     }
   }
@@ -178,31 +183,31 @@ export class EntrySync {
     if (delta.from === 0 && version > 0) counters.resets++
     counters.entriesApplied += changes.length
     for (const change of changes) this.#changed(delta.host, change)
-    if (replica.entries.version > version) this.#tell(replica)
+    if (replica.entries.version > version) this.#startGossip(replica)
     replica.askedUntilMs = 0
-    // The rest, from whom the beginning came.
+    // The delta was truncated, so request the rest from the same peer.
     if (replica.position.version < delta.last && this.#want(replica, delta.last, from, nowMs))
       reply.want(replica.position)
   }
 
-  /** False: it was asked for already, a moment ago. */
+  /** Records a request for entries up to `version`. Returns false if such a request is already in flight. */
   #want(replica: Replica, version: number, whom: HostId, nowMs: number): boolean {
-    if (isAsked(replica, nowMs) && replica.askedVersion >= version) return false
+    if (hasPendingRequest(replica, nowMs) && replica.askedVersion >= version) return false
     replica.askedVersion = version
     replica.askedUntilMs = nowMs + this.#context.options.askTimeoutMs
-    this.#asks.set(replica, { whom, tries: ASKS - 1 })
+    this.#requests.set(replica, { whom, tries: REQUEST_ATTEMPTS - 1 })
     return true
   }
 
   #refute(claimed: number): void {
     if (!this.own.refute(claimed)) return
     this.#context.counters.refutations++
-    this.#tell(this.own)
+    this.#startGossip(this.own)
   }
 
-  #tell(source: Source): void {
+  #startGossip(source: Source): void {
     source.rounds = gossipRounds(this.#replicas.size + 1, this.#context.options)
-    this.#news.add(source)
+    this.#recentlyChanged.add(source)
   }
 
   #changed(host: HostId, change: Change): void {
@@ -211,7 +216,7 @@ export class EntrySync {
   }
 }
 
-function isAsked(source: Source, nowMs: number): boolean {
+function hasPendingRequest(source: Source, nowMs: number): boolean {
   return source instanceof Replica && nowMs < source.askedUntilMs
 }
 

@@ -1,9 +1,9 @@
 import { isUtf8 } from 'node:buffer'
 import { ByteFieldReader, ByteFieldWriter } from '../../binary.ts'
 
-/** The fields of the overlay. Values are our own. */
+/** Writes the overlay's field types. The values come from this node and are not validated. */
 export class FieldWriter extends ByteFieldWriter {
-  /** Up to 2^53 - 1, seven bits a byte, the lowest first. */
+  /** Writes an integer of at most 2^53 - 1 as a LEB128 varint. */
   varint(value: number): void {
     this.reserve(8)
     let rest = value
@@ -26,21 +26,21 @@ export class FieldWriter extends ByteFieldWriter {
     this.raw(bytes)
   }
 
-  /** Room for a length that is known only afterwards: see {@link patch}. */
+  /** Reserves a u32 for a length that is not known yet, and returns its offset. See {@link patch}. */
   hole(): number {
     this.uint32(0)
     return this.at - 4
   }
 
-  /** Fills a hole with the number of bytes behind it. */
+  /** Fills a reserved length with the number of bytes written after it. */
   patch(hole: number): void {
     this.buffer.writeUInt32BE(this.at - hole - 4, hole)
   }
 }
 
-/** The reverse. */
+/** Reads the fields that {@link FieldWriter} writes. */
 export class FieldReader extends ByteFieldReader {
-  /** Bad above `max`, which is at most 2^53 - 1. */
+  /** Reads a varint. Values above `max`, which is at most 2^53 - 1, are invalid. */
   varint(max = Number.MAX_SAFE_INTEGER): number {
     let value = 0
     for (let factor = 1; factor <= 2 ** 49; factor *= 128) {
@@ -55,7 +55,7 @@ export class FieldReader extends ByteFieldReader {
     return 0
   }
 
-  /** UTF-8 of `min` to `max` bytes. */
+  /** Reads a UTF-8 string of `min` to `max` bytes. */
   text(min: number, max: number): string {
     const length = this.varint(max)
     if (length < min || !this.take(length)) {
@@ -67,14 +67,14 @@ export class FieldReader extends ByteFieldReader {
     return bytes.toString('utf8')
   }
 
-  /** A copy, which may be kept. */
+  /** Reads a length-prefixed byte string and returns a copy. */
   blob(max: number): Uint8Array {
     const length = this.varint(max)
     if (!this.take(length)) return new Uint8Array(0)
     return new Uint8Array(this.buffer.subarray(this.at - length, this.at))
   }
 
-  /** The fields of the next `length` bytes, and goes behind them. */
+  /** Returns a reader for the next `length` bytes, and skips them. */
   part(length: number): FieldReader {
     if (!this.take(length)) return new FieldReader(this.buffer, 0, 0)
     return new FieldReader(this.buffer, this.at - length, this.at)

@@ -6,7 +6,7 @@ import type { Message, Position } from './message.ts'
 import type { OverlayOptions } from './options.ts'
 import { encodePayload } from './wire.ts'
 
-/** What the parts of the machine share. */
+/** State shared by the components of one overlay instance. */
 export interface Context {
   readonly options: OverlayOptions
   readonly random: Random
@@ -14,7 +14,7 @@ export interface Context {
   readonly outbox: Outbox
 }
 
-/** What waits for the host to be sent and told. */
+/** Collects outgoing payloads and events for the driver. */
 export class Outbox {
   payloads: Payload[] = []
   events: OverlayEvent[] = []
@@ -24,12 +24,12 @@ export class Outbox {
     this.#counters = counters
   }
 
-  /** As one payload. */
+  /** Sends the messages as one payload. */
   send(to: HostId, messages: readonly Message[]): void {
     if (messages.length > 0) this.sendEncoded(to, encodePayload(messages), messages)
   }
 
-  /** The same bytes may go to several hosts. */
+  /** Sends an already encoded payload, so that one encoding can go to several nodes. */
   sendEncoded(to: HostId, bytes: Uint8Array, messages: readonly Message[]): void {
     const counters = this.#counters
     for (const message of messages) {
@@ -45,25 +45,25 @@ export class Outbox {
   }
 }
 
-/** The answer to one payload, whatever is in that: one payload, too, and bounded. */
+/** Builds the reply to one payload. The reply is a single payload of bounded size, whatever was requested. */
 export class Reply {
   readonly #messages: Message[] = []
   readonly #wants: Position[] = []
-  /** Bytes that may still be added. */
+  /** Remaining capacity in bytes. */
   room: number
 
   constructor(bytesMax: number) {
     this.room = bytesMax
   }
 
-  /** What does not fit is left out: it is asked for again. */
+  /** Adds a message if it fits. Otherwise it is dropped, and the peer requests it again. */
   add(message: Message, bytes: number): void {
     if (bytes > this.room) return
     this.room -= bytes
     this.#messages.push(message)
   }
 
-  /** Asks for what comes after this position. */
+  /** Requests the entries after this position. */
   want(position: Position): void {
     if (this.room < POSITION_BYTES_MAX) return
     this.room -= POSITION_BYTES_MAX
@@ -76,5 +76,5 @@ export class Reply {
   }
 }
 
-/** Three varints: 48 bits, and two versions. */
+/** Maximum encoded size of a position: three varints of up to 48 bits. */
 const POSITION_BYTES_MAX = 21

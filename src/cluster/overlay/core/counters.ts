@@ -1,4 +1,4 @@
-/** What the overlay counts, in plain fields: the host gives them to the metrics. */
+/** The overlay's counters, as plain fields. The driver exports them as metrics. */
 export class OverlayCounters {
   payloadsSent = 0
   payloadBytesSent = 0
@@ -7,31 +7,31 @@ export class OverlayCounters {
 
   digestsSent = 0
   deltasSent = 0
-  /** Entries, with tombstones, that were sent for other hosts or ourselves, and those that were news here. */
+  /** Entries sent in deltas, and received entries that were new. Both include tombstones. */
   entriesSent = 0
   entriesApplied = 0
   hintsSent = 0
   hintsApplied = 0
-  /** Other hosts' entries taken over as a whole, since we were behind a tombstone. */
+  /** Full resynchronizations of a node's entries, needed after missing a tombstone that has been purged. */
   resets = 0
 
-  /** Payloads that cannot be read; nothing of them is used. */
+  /** Payloads dropped because they could not be decoded. */
   malformed = 0
-  /** Payloads from hosts that the underlay does not show, and messages of a later version. */
+  /** Payloads from nodes that are not members, and messages of unknown types. */
   strangers = 0
   unknownMessages = 0
-  /** Deltas not used: of a host or a life that is not here, already known, not adjoining what is known. */
+  /** Deltas ignored because they are for an unknown process, are already applied, or would leave a gap. */
   foreignDeltas = 0
   staleDeltas = 0
   gaps = 0
-  /** Deltas refused for a limit, or for a version that leaps. */
+  /** Deltas refused because they exceed a size limit or jump too far in version. */
   refusedDeltas = 0
-  /** Somebody claimed a later version of our own entries than we wrote: all were written again above it. */
+  /** Times that a peer claimed a version of our entries that we never wrote, which forces a full resynchronization. */
   refutations = 0
   hostsRefused = 0
-  /** Hints not used: from the future, or over already. */
+  /** Hints ignored because their timestamp is too far in the future, or because they have already expired. */
   hintsAhead = 0
   hintsLate = 0
-  /** Hints that the limit pushed out before their time. */
+  /** Hints evicted before their expiry because the map was full. */
   hintsEvicted = 0
 }

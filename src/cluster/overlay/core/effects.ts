@@ -1,15 +1,15 @@
 import type { HostId } from '../../../base/ids.ts'
 
 export interface Now {
-  /** Never goes back: for all that waits. */
+  /** Monotonic time, used for all timers. */
   readonly monotonicMs: number
-  /** Milliseconds since 1970: for hints only. */
+  /** Milliseconds since 1970, used only for the timestamps and expiry of hints. */
   readonly wallMs: number
 }
 
-/** A write of this host. What {@link import('./overlay.ts').OverlayCore.refuses} objects to must not be given. */
+/** A local write. It must have passed {@link import('./overlay.ts').OverlayCore.refuses} first. */
 export type Write =
-  /** Joins an agent, or changes the metadata there. */
+  /** Joins an agent, or replaces this node's metadata in it. */
   | { type: 'join'; agent: string; metadata: Uint8Array }
   | { type: 'leave'; agent: string }
   | { type: 'set'; key: string; value: Uint8Array }
@@ -18,16 +18,18 @@ export type Write =
   | { type: 'delete-hint'; key: string }
 
 export type Input =
-  /** Time went on: given whenever `deadlineMs()` is reached, or later. */
+  /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
   | { type: 'tick' }
-  /** The underlay sees this host, alive or suspect, in this life: another life replaces the one before. */
+  /**
+   * The underlay reports the node as alive or suspect. A different `life` discards the entries of its previous process.
+   */
   | { type: 'host-up'; host: HostId; life: number }
-  /** Dead or left. */
+  /** The underlay reports the node as dead or left. */
   | { type: 'host-down'; host: HostId }
   | { type: 'payload'; from: HostId; payload: Uint8Array }
   | Write
 
-/** Why a write is not possible. */
+/** Why a write is rejected: an invalid key, an oversized value, an invalid TTL, or the per-node limit. */
 export type Refusal = 'key' | 'value' | 'ttl' | 'full'
 
 export interface Payload {
@@ -38,20 +40,20 @@ export interface Payload {
 export type EntryEvent =
   | { type: 'member-joined'; agent: string; host: HostId; metadata: Uint8Array }
   | { type: 'member-changed'; agent: string; host: HostId; metadata: Uint8Array }
-  /** It left, or its host died, left or was started anew. */
+  /** The node left the agent, or it died, left the cluster or restarted. */
   | { type: 'member-left'; agent: string; host: HostId }
   | { type: 'key-set'; key: string; host: HostId; value: Uint8Array }
   | { type: 'key-deleted'; key: string; host: HostId }
 
 export type HintEvent =
   | { type: 'hint-set'; key: string; value: Uint8Array; by: HostId }
-  /** Deleted, expired, or pushed out by the limit. */
+  /** The hint was deleted, has expired, or was evicted. */
   | { type: 'hint-deleted'; key: string }
 
 export type OverlayEvent = EntryEvent | HintEvent
 
 export interface Ready {
   payloads: Payload[]
-  /** Our own writes too. */
+  /** The changes to report, including those from local writes. */
   events: OverlayEvent[]
 }

@@ -1,6 +1,7 @@
 /**
- * A 64-bit hash of text as two 32-bit words; not against malice: whoever has the cluster's secret is trusted so far.
- * Source: cyrb53 by bryc, public domain; finished as MurmurHash3.
+ * Returns a 64-bit hash of a string as two 32-bit words. It is not collision-resistant, which is acceptable because
+ * cluster members are trusted.
+ * Source: cyrb53 by bryc, public domain, with the MurmurHash3 finalizer.
  */
 export function hashText(text: string): readonly [number, number] {
   let a = 0xdeadbeef
@@ -13,7 +14,7 @@ export function hashText(text: string): readonly [number, number] {
   return finish(a, b)
 }
 
-/** As {@link hashText}, of bytes. */
+/** Like {@link hashText}, for bytes. */
 export function hashBytes(bytes: Uint8Array): readonly [number, number] {
   let a = 0xdeadbeef
   let b = 0x41c6ce57

@@ -6,7 +6,7 @@ import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VER
 import { markOf, type Source } from './peer-state.ts'
 import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 
-/** What this host writes itself. Nobody else makes versions of it. */
+/** The entries that this node owns. Only this node assigns versions to them. */
 export class OwnEntries implements Source {
   readonly host: HostId
   readonly life: number
@@ -27,7 +27,7 @@ export class OwnEntries implements Source {
     return { mark: this.mark, version: this.entries.version, resetTo: 0 }
   }
 
-  /** True where there is no room for it. */
+  /** True if writing this entry would exceed the per-node limit on bytes or entries. */
   isFull(key: string, value: Uint8Array): boolean {
     const { entries } = this
     const previous = entries.get(key)
@@ -36,20 +36,23 @@ export class OwnEntries implements Source {
     return previous === undefined && entries.size >= HOST_ENTRIES_MAX
   }
 
-  /** Null deletes. Gives what was there, or null where nothing changes. */
+  /**
+   * Writes an entry, or deletes it if `value` is null. Returns the previous entry, or null if the write changes
+   * nothing.
+   */
   write(key: string, value: Uint8Array | null, nowMs: number): { previous: Entry | undefined } | null {
     const { entries } = this
     const old = entries.get(key)
     if (value === null && (old === undefined || old.value === null)) return null
     if (value !== null && old !== undefined && old.value !== null && Buffer.compare(value, old.value) === 0) return null
-    assert(value === null || !this.isFull(key, value), 'A write beyond the limits must be refused before')
+    assert(value === null || !this.isFull(key, value), 'A write that exceeds the limits must be refused earlier')
     const version = entries.version + 1
     const previous = entries.put({ key, value, version })
-    if (value === null) this.#remember(version, nowMs)
+    if (value === null) this.#trackTombstone(version, nowMs)
     return { previous }
   }
 
-  /** When tombstones may be given up next; Infinity: there are none. */
+  /** Returns when the oldest tombstone may be purged, or Infinity if there are none. */
   deadlineMs(): number {
     const oldest = this.#deletions.peek()
     return oldest === undefined ? Number.POSITIVE_INFINITY : oldest.atMs + this.#keepMs
@@ -59,12 +62,13 @@ export class OwnEntries implements Source {
     if (nowMs < this.deadlineMs()) return
     let upTo = 0
     while (nowMs >= this.deadlineMs()) upTo = this.#deletions.shift()!.version
-    this.#forget(upTo)
+    this.#purgeTombstones(upTo)
   }
 
   /**
-   * Somebody says that we wrote this version, and we did not: it goes around, and what comes below it is not listened to.
-   * So we go on above it, and everybody reads all our entries anew. False where nobody can have believed it.
+   * Handles a peer's claim of a version that we never wrote. Peers that accepted it would ignore our lower versions, so
+   * we jump above it and force a full resynchronization. Returns false if the claim is old, or so high that no peer
+   * accepts it.
    */
   refute(claimed: number): boolean {
     const { entries } = this
@@ -76,13 +80,16 @@ export class OwnEntries implements Source {
     return true
   }
 
-  #remember(version: number, nowMs: number): void {
+  #trackTombstone(version: number, nowMs: number): void {
     this.#deletions.push({ version, atMs: nowMs })
-    if (this.#deletions.length > TOMBSTONES_MAX) this.#forget(this.#deletions.shift()!.version)
+    if (this.#deletions.length > TOMBSTONES_MAX) this.#purgeTombstones(this.#deletions.shift()!.version)
   }
 
-  /** A write as any other: two copies at one version are equal. */
-  #forget(upTo: number): void {
+  /**
+   * Purges tombstones up to a version. The purge takes a version itself, so that copies at the same version are
+   * identical.
+   */
+  #purgeTombstones(upTo: number): void {
     const { entries } = this
     if (upTo <= entries.forgotten) return
     entries.forget(upTo)

@@ -3,15 +3,15 @@ import type { HostId } from '../../../base/ids.ts'
 import { hashBytes, hashText } from './hash.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from './options.ts'
 
-/** What some host last said under a key that all share. */
+/** One entry of the shared last-writer-wins map. */
 export interface Hint {
   readonly key: string
-  /** Null: deleted. */
+  /** Null for a tombstone. */
   readonly value: Uint8Array | null
-  /** Hybrid logical clock of the writer. */
+  /** The writer's hybrid logical timestamp. */
   readonly timestamp: number
   readonly by: HostId
-  /** It is over so long after its timestamp; at most {@link HINT_TTL_MS_MAX}. */
+  /** Lifetime, counted from the timestamp. At most {@link HINT_TTL_MS_MAX}. */
   readonly ttlMs: number
 }
 
@@ -21,27 +21,30 @@ interface Kept extends Hint {
 }
 
 export const BUCKETS = 256
-const NEXT_OUT = 64
+const EVICTION_BATCH = 64
 
-/** What a merge did. */
+/** The result of a merge: why the hint was ignored (superseded, from the future, or expired), or what it displaced. */
 export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; evicted: Hint | null }
 
 /**
- * A map that all hosts write: the later timestamp wins, then the greater host id, then the greater value, so that all
- * copies become equal whatever the order of news.
+ * A last-writer-wins map. Writes are ordered by timestamp, then node id, then value, so all copies converge regardless
+ * of message order.
  *
- * Every hint expires, and a deletion is remembered for as long as the longest hint lives: what it deleted cannot come
- * back. At the limit those with the oldest timestamps make room, on every host the same.
+ * Every hint expires. A tombstone lives as long as the longest possible hint, so a deleted hint cannot reappear. A full
+ * map evicts the oldest timestamps, which gives the same result on every node.
  */
 export class HintMap {
   readonly #hints = new Map<string, Kept>()
   readonly #clock = new HybridClock()
   readonly #driftMsMax: number
-  /** Of each bucket, and over all: an exclusive or over the hashes of its hints. */
+  /** The checksum of each bucket: the XOR of the hashes of its hints. `#sum` is the same over all hints. */
   readonly sums = new Uint32Array(BUCKETS)
   #sum: [number, number] = [0, 0]
-  /** The oldest hints, the very oldest last; some may be gone since. Every other hint is newer than the first of them. */
-  #nextOut: Kept[] = []
+  /**
+   * Cached eviction candidates, with the oldest last. Some may have been removed since. All other hints are newer than
+   * these.
+   */
+  #evictionCandidates: Kept[] = []
 
   constructor(driftMsMax: number) {
     this.#driftMsMax = driftMsMax
@@ -55,7 +58,7 @@ export class HintMap {
     return [this.#sum[0], this.#sum[1]]
   }
 
-  /** Tombstones as well. */
+  /** Iterates over all hints, including tombstones. */
   values(): IterableIterator<Hint> {
     return this.#hints.values()
   }
@@ -64,7 +67,7 @@ export class HintMap {
     return this.#hints.get(key)
   }
 
-  /** Those of these buckets, by bucket. */
+  /** Returns the hints in the given buckets, grouped by bucket. */
   ofBuckets(buckets: ReadonlySet<number>): Map<number, Hint[]> {
     const found = new Map<number, Hint[]>()
     for (const hint of this.#hints.values()) {
@@ -76,14 +79,14 @@ export class HintMap {
     return found
   }
 
-  /** A write of our own; null deletes. */
+  /** Creates a timestamped local write, which must then be merged. A null value creates a tombstone. */
   write(key: string, value: Uint8Array | null, ttlMs: number, by: HostId, wallMs: number): Hint {
     return { key, value, timestamp: this.#clock.next(Math.floor(wallMs)), by, ttlMs }
   }
 
   merge(hint: Hint, wallMs: number): Merged {
     if (hlcToMs(hint.timestamp) > wallMs + this.#driftMsMax) return 'ahead'
-    if (isOver(hint, wallMs)) return 'late'
+    if (isExpired(hint, wallMs)) return 'late'
     this.#clock.observe(hint.timestamp)
     const previous = this.#hints.get(hint.key)
     if (previous !== undefined && !isNewer(hint, previous)) return 'older'
@@ -98,23 +101,23 @@ export class HintMap {
     return { previous, evicted }
   }
 
-  /** Drops what is over by now. */
+  /** Removes and returns the expired hints. */
   expire(wallMs: number): Hint[] {
     const over: Hint[] = []
-    for (const hint of this.#hints.values()) if (isOver(hint, wallMs)) over.push(hint)
+    for (const hint of this.#hints.values()) if (isExpired(hint, wallMs)) over.push(hint)
     for (const hint of over) this.#remove(hint.key)
     return over
   }
 
-  /** Those that go next are kept at hand: a map that is full stays fast. */
+  /** Returns the oldest hint. Candidates are cached in batches, so that a full map is not sorted on every insert. */
   #oldest(): Hint {
     for (;;) {
-      const oldest = this.#nextOut.at(-1)
+      const oldest = this.#evictionCandidates.at(-1)
       if (oldest === undefined) {
         const byAge = [...this.#hints.values()].sort((a, b) => (isNewer(a, b) ? -1 : 1))
-        this.#nextOut = byAge.slice(-NEXT_OUT)
+        this.#evictionCandidates = byAge.slice(-EVICTION_BATCH)
       } else if (this.#hints.get(oldest.key) === oldest) return oldest
-      else this.#nextOut.pop()
+      else this.#evictionCandidates.pop()
     }
   }
 
@@ -125,8 +128,8 @@ export class HintMap {
     const kept: Kept = { ...hint, bucket: bucketOf(hint.key), sum }
     this.#hints.set(hint.key, kept)
     this.#toggle(kept)
-    const [newestOut] = this.#nextOut
-    if (newestOut !== undefined && isNewer(newestOut, hint)) this.#nextOut = []
+    const [newestOut] = this.#evictionCandidates
+    if (newestOut !== undefined && isNewer(newestOut, hint)) this.#evictionCandidates = []
   }
 
   #remove(key: string): void {
@@ -145,7 +148,7 @@ export function bucketOf(key: string): number {
   return hashText(key)[0] % BUCKETS
 }
 
-/** A total order of writes. */
+/** True if `a` supersedes `b`. This is a total order. */
 export function isNewer(a: Hint, b: Hint): boolean {
   if (a.timestamp !== b.timestamp) return a.timestamp > b.timestamp
   if (a.by !== b.by) return a.by > b.by
@@ -154,9 +157,9 @@ export function isNewer(a: Hint, b: Hint): boolean {
   return order !== 0 ? order > 0 : a.ttlMs > b.ttlMs
 }
 
-function isOver(hint: Hint, wallMs: number): boolean {
+function isExpired(hint: Hint, wallMs: number): boolean {
   return hlcToMs(hint.timestamp) + hint.ttlMs <= wallMs
 }
 
-/** Tombstones live as long as what they deleted might. */
+/** A tombstone must outlive any hint that it deletes. */
 export const TOMBSTONE_TTL_MS = HINT_TTL_MS_MAX

@@ -5,21 +5,24 @@ import type { HintPush } from './message.ts'
 import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
 
-/** While news go around, sums differ: they are looked at closer only when they do so again and again. */
+/**
+ * Checksums differ while updates are spreading. During that time, buckets are compared only after this many consecutive
+ * mismatches.
+ */
 const DIFFERENCES_MAX = 5
-/** Of a payload with hints, before them. */
+/** Upper bound on the size of a hints payload without its hints. */
 const PUSH_HEAD_BYTES = 16
 
 /**
- * How the hints of all hosts become equal. News are told as they are, to some hosts, for some rounds; a sum over all
- * hints travels with the digests, and where it differs, sums over buckets show which hints to exchange.
+ * Replicates the hint map. New writes are gossiped to several nodes for a few rounds. To repair losses, digests carry a
+ * checksum of the whole map, and on a mismatch per-bucket checksums show which hints to exchange.
  */
 export class HintSync {
   readonly map: HintMap
   readonly #self: HostId
   readonly #context: Context
-  /** Keys whose news are still told, and for how many rounds. */
-  readonly #news = new Map<string, number>()
+  /** The keys that are still being gossiped, with their remaining rounds. */
+  readonly #recentlyChanged = new Map<string, number>()
   #differences = 0
   #sweepAtMs = 0
 
@@ -30,7 +33,7 @@ export class HintSync {
   }
 
   get hasNews(): boolean {
-    return this.#news.size > 0
+    return this.#recentlyChanged.size > 0
   }
 
   deadlineMs(): number {
@@ -40,7 +43,7 @@ export class HintSync {
   tick(nowMs: number, wallMs: number): void {
     if (nowMs < this.deadlineMs()) return
     this.#sweepAtMs = nowMs + this.#context.options.hintSweepMs
-    for (const hint of this.map.expire(wallMs)) this.#gone(hint)
+    for (const hint of this.map.expire(wallMs)) this.#onRemoved(hint)
   }
 
   set(key: string, value: Uint8Array, ttlMs: number, hosts: number, wallMs: number): void {
@@ -53,25 +56,25 @@ export class HintSync {
     this.#write(this.map.write(key, null, TOMBSTONE_TTL_MS, this.#self, wallMs), hosts, wallMs)
   }
 
-  /** The news of this round, at most `bytes` of them; the others are first in the next. */
+  /** Returns up to `bytes` of recent writes for this gossip round. Those that do not fit go first in the next round. */
   rumours(bytes: number): HintPush | null {
     const hints: Hint[] = []
     let room = bytes - PUSH_HEAD_BYTES
-    for (const [key, rounds] of [...this.#news]) {
+    for (const [key, rounds] of [...this.#recentlyChanged]) {
       const hint = this.map.get(key)
       const size = hint === undefined ? 0 : hintBytes(hint)
       if (size > room && hints.length > 0) break
-      this.#news.delete(key)
+      this.#recentlyChanged.delete(key)
       if (hint === undefined) continue
       room -= size
       hints.push(hint)
-      if (rounds > 1) this.#news.set(key, rounds - 1)
+      if (rounds > 1) this.#recentlyChanged.set(key, rounds - 1)
       if (room <= 0) break
     }
     return hints.length === 0 ? null : { type: 'hints', news: true, more: false, buckets: [], hints }
   }
 
-  /** Another host's sum over all hints. */
+  /** Handles a peer's checksum of its whole map. */
   onSum(sum: readonly [number, number], reply: Reply): void {
     const own = this.map.sum
     if (own[0] === sum[0] && own[1] === sum[1]) {
@@ -100,8 +103,8 @@ export class HintSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.room
-      // Where the first alone is too large: some of it, and nothing is asked back.
-      if (more && buckets.length === 0) bytes += this.#some(hints, reply.room - bytes, pushed)
+      // If even the first bucket is too large, send a part of it without requesting the peer's copy.
+      if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.room - bytes, pushed)
       if (more) break
       bytes += size
       buckets.push(bucket)
@@ -113,10 +116,10 @@ export class HintSync {
   onHints(push: HintPush, hosts: number, reply: Reply, wallMs: number): void {
     const { hintsApplied } = this.#context.counters
     for (const hint of push.hints) {
-      if (this.#merge(hint, wallMs) && push.news) this.#tell(hint, hosts)
+      if (this.#merge(hint, wallMs) && push.news) this.#startGossip(hint, hosts)
     }
-    if (push.buckets.length > 0) this.#giveBack(push, reply)
-    // Only after a step forward, so that this ends.
+    if (push.buckets.length > 0) this.#sendMissing(push, reply)
+    // Compare again only after progress, so that the exchange terminates.
     if (push.more && this.#context.counters.hintsApplied > hintsApplied) this.#compare(reply)
   }
 
@@ -125,8 +128,8 @@ export class HintSync {
     reply.add({ type: 'hint-sums', sums: this.map.sums.slice() }, BUCKETS * 4)
   }
 
-  /** What the other side lacks of the buckets that it sent. */
-  #giveBack(push: HintPush, reply: Reply): void {
+  /** Replies with the hints that the peer lacks in the buckets that it sent. */
+  #sendMissing(push: HintPush, reply: Reply): void {
     const theirs = new Map(push.hints.map((hint) => [hint.key, hint]))
     const lacking: Hint[] = []
     let bytes = PUSH_HEAD_BYTES
@@ -142,8 +145,8 @@ export class HintSync {
     if (lacking.length > 0) reply.add({ type: 'hints', news: false, more: false, buckets: [], hints: lacking }, bytes)
   }
 
-  /** Adds as many as fit, from a random one on; gives their bytes. */
-  #some(hints: readonly Hint[], room: number, to: Hint[]): number {
+  /** Appends as many hints as fit to `to`, starting at a random one. Returns their size in bytes. */
+  #addFitting(hints: readonly Hint[], room: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)
     let bytes = 0
     for (let at = 0; at < hints.length; at++) {
@@ -156,15 +159,15 @@ export class HintSync {
   }
 
   #write(hint: Hint, hosts: number, wallMs: number): void {
-    if (this.#merge(hint, wallMs)) this.#tell(hint, hosts)
+    if (this.#merge(hint, wallMs)) this.#startGossip(hint, hosts)
   }
 
-  #tell(hint: Hint, hosts: number): void {
-    this.#news.delete(hint.key)
-    this.#news.set(hint.key, gossipRounds(hosts, this.#context.options))
+  #startGossip(hint: Hint, hosts: number): void {
+    this.#recentlyChanged.delete(hint.key)
+    this.#recentlyChanged.set(hint.key, gossipRounds(hosts, this.#context.options))
   }
 
-  /** True where it is news. */
+  /** Merges a hint and emits its events. Returns true if it changed the map. */
   #merge(hint: Hint, wallMs: number): boolean {
     const { counters, outbox } = this.#context
     const merged = this.map.merge(hint, wallMs)
@@ -174,7 +177,7 @@ export class HintSync {
     counters.hintsApplied++
     if (merged.evicted !== null) {
       counters.hintsEvicted++
-      this.#gone(merged.evicted)
+      this.#onRemoved(merged.evicted)
     }
     const { key, value, by } = hint
     if (value !== null) outbox.events.push({ type: 'hint-set', key, value, by })
@@ -184,8 +187,8 @@ export class HintSync {
     return true
   }
 
-  #gone(hint: Hint): void {
-    this.#news.delete(hint.key)
+  #onRemoved(hint: Hint): void {
+    this.#recentlyChanged.delete(hint.key)
     if (hint.value !== null) this.#context.outbox.events.push({ type: 'hint-deleted', key: hint.key })
   }
 }

@@ -4,43 +4,43 @@ import type { Entry } from './versioned-map.ts'
 
 export type Message = Digest | Delta | HintSums | HintPush
 
-/** How far a host knows the entries of another, in one of its lives. */
+/** How far a node has replicated the entries of one process. */
 export interface Position {
-  /** Names the host and the life: see markOf() in replica.ts. */
+  /** A hash of the owner's node id and `life`. See markOf() in peer-state.ts. */
   readonly mark: number
   /** All entries up to this version are known, or have been overwritten. */
   readonly version: number
-  /** While all entries are read anew: deletions up to here are contained; 0: nothing is read anew. */
+  /** During a full resynchronization, the version up to which deletions are already reflected. Otherwise 0. */
   readonly resetTo: number
 }
 
-/** What the sender knows. Who knows less of a host asks for it, who knows more sends it. */
+/** The sender's positions. The receiver sends the entries where it is ahead, and requests them where it is behind. */
 export interface Digest {
   type: 'digest'
-  /** The answer may be a digest: of what the receiver wants to have. */
+  /** True if the receiver may reply with a digest that requests entries. */
   asks: boolean
   positions: readonly Position[]
-  /** Sum over all hints; null: not compared. */
+  /** Checksum of the sender's hint map, or null to skip the comparison. */
   hints: readonly [number, number] | null
 }
 
-/** Entries of one host, in the order of their versions. Only its owner makes versions; all others pass them on. */
+/** Entries of one node in version order. Only the owner assigns versions, but any node may forward them. */
 export interface Delta {
   type: 'delta'
   host: HostId
   life: number
-  /** Exclusive: the receiver must know all up to here; 0: all entries of the host follow. */
+  /** The delta starts after this version, which the receiver must already have. 0 means from the beginning. */
   from: number
-  /** What comes up to here is complete; more where this is below `last`. */
+  /** The delta is complete up to this version. If that is below `last`, the delta was truncated. */
   to: number
-  /** The sender's own position. */
+  /** The latest version that the sender has. */
   last: number
-  /** Deletions up to here are not remembered any more. */
+  /** Tombstones up to this version have been purged. */
   forgotten: number
   entries: readonly Entry[]
 }
 
-/** Sums over the hints of each bucket, since the sums over all differ. */
+/** Per-bucket checksums of the hint map, sent when the overall checksums differ. */
 export interface HintSums {
   type: 'hint-sums'
   sums: Uint32Array
@@ -48,11 +48,11 @@ export interface HintSums {
 
 export interface HintPush {
   type: 'hints'
-  /** Told unasked: pass them on. Else they came from a comparison, and others will find them so. */
+  /** True for gossip, which the receiver forwards. False for the result of a checksum comparison, which it does not. */
   news: boolean
-  /** There was more than one answer holds: compare again. */
+  /** True if not all differing buckets fit, so the receiver should compare again. */
   more: boolean
-  /** Of these buckets all that the sender has follows: please send what it lacks. */
+  /** The buckets that this message holds completely. The receiver replies with the hints that are missing from them. */
   buckets: readonly number[]
   hints: readonly Hint[]
 }

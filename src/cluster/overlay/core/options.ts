@@ -1,29 +1,29 @@
 import { assert } from '../../../base/assert.ts'
 
-/** The numbers of the overlay. All times in milliseconds. */
+/** Parameters of the overlay. All times are in milliseconds. */
 export interface OverlayOptions {
-  /** Every so often a whole digest goes to one random host. */
+  /** Interval at which a full digest is sent to one random node. */
   syncIntervalMs: number
-  /** While there is news, what changed is told to `gossipHosts` hosts so often. */
+  /** Interval at which recent changes are gossiped to `gossipHosts` nodes. */
   gossipIntervalMs: number
   gossipHosts: number
   /** See {@link gossipRounds}. */
   retransmitMultiplier: number
-  /** News of one turn leave together. */
+  /** Delay before gossiping a change, so that changes made together are sent together. */
   batchMs: number
-  /** What was asked for and did not come is asked for again after this; until then nobody else is. */
+  /** Timeout of a request for missing entries. Until it expires, they are not requested from another node. */
   askTimeoutMs: number
-  /** So many questions are asked, or asked again, in one gossip interval. */
+  /** Maximum requests for missing entries per gossip interval, including retries. */
   asksMax: number
-  /** A deleted key is remembered for so long; a peer that missed it by then gets all entries of its owner again. */
+  /** How long tombstones are kept. A peer that misses one must resynchronize all entries of its owner. */
   tombstoneKeepMs: number
-  /** Digests and rumours keep below: together with the underlay's header they fit a datagram. */
+  /** Maximum size of a digest or gossip payload, so that it fits into a datagram with the underlay's header. */
   packetBytesMax: number
-  /** One answer; what does not fit a datagram goes over TCP. */
+  /** Maximum size of a reply. Replies that do not fit into a datagram are sent over TCP. */
   answerBytesMax: number
-  /** Expired hints are looked for so often. */
+  /** Interval between scans for expired hints. */
   hintSweepMs: number
-  /** A hint from further in the future than this is refused: its writer's clock is wrong. */
+  /** Hints whose timestamp is further ahead than this are refused, because the writer's clock must be wrong. */
   clockDriftMsMax: number
 }
 
@@ -42,42 +42,42 @@ export const LAN: Readonly<OverlayOptions> = {
   clockDriftMsMax: 300_000,
 }
 
-/** Names of agents, keys of entries and hints, in bytes of UTF-8. */
+/** Maximum UTF-8 length of an agent name, an entry key or a hint key. */
 export const KEY_BYTES_MAX = 256
-/** Of an entry, or of a member's metadata. */
+/** Maximum size of an entry's value or of a member's metadata. */
 export const VALUE_BYTES_MAX = 16_384
-/** Of one host: its entries with their tombstones. */
+/** Limits on the entries of one node, including tombstones. */
 export const HOST_ENTRIES_MAX = 8_192
 export const HOST_BYTES_MAX = 1_048_576
-/** Remembered deletions of one host; one more, and the oldest is given up before its time. */
+/** Maximum tombstones per node. Above it, the oldest is purged early. */
 export const TOMBSTONES_MAX = 1_024
-/** Hosts beside ourselves, as the underlay has them; one more is not replicated, and counted. */
+/** Maximum number of other nodes whose entries are replicated. Further nodes are ignored and counted. */
 export const HOSTS_MAX = 1_024
-/** Hints with their tombstones; at the limit the oldest make room, everywhere the same. */
+/** Maximum number of hints, including tombstones. Above it, the oldest are evicted. */
 export const HINTS_MAX = 4_096
 export const HINT_VALUE_BYTES_MAX = 1_024
-/** Every hint expires; its writer sets it again where it is to last. */
+/** Maximum lifetime of a hint. Its writer must set it again to keep it longer. */
 export const HINT_TTL_MS_MAX = 3_600_000
-/** Versions on the wire are at most this; an owner counts from 0, by 1 for each write. */
+/** The highest version on the wire. An owner's version starts at 0 and grows by 1 per write. */
 export const VERSION_MAX = 2 ** 48
-/** A version that leaps further than this beyond what is known is a lie. */
+/** A version that is further than this ahead of the known one is rejected as corrupt. */
 export const VERSION_LEAP_MAX = 2 ** 40
 
 export function checkOverlayOptions(options: OverlayOptions): void {
-  assert(options.gossipIntervalMs <= options.syncIntervalMs, 'News must be told at least as often as digests')
-  assert(options.gossipHosts >= 1, 'News must be told to one host at least')
-  // The 256 sums of the hints take 1,024 bytes.
-  assert(options.packetBytesMax >= 1_100, 'A packet must hold the sums of the hints: 1,100 bytes at least')
+  assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
+  assert(options.gossipHosts >= 1, 'gossipHosts must be at least 1')
+  // The 256 bucket checksums take 1,024 bytes.
+  assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(
     options.answerBytesMax >= largest && options.answerBytesMax <= 65_000,
-    'An answer must hold one entry at least',
+    'answerBytesMax must hold the largest entry and be at most 65,000',
   )
 }
 
 /**
- * For how many gossip intervals a host tells one piece of news: as often as SWIM retransmits a rumour,
- * `multiplier * ceil(log10(hosts + 1))`, to so many hosts at a time.
+ * Returns the number of rounds for which a change is gossiped. The total number of transmissions matches SWIM's
+ * retransmit limit, `multiplier * ceil(log10(hosts + 1))`, with `gossipHosts` of them per round.
  */
 export function gossipRounds(hosts: number, options: OverlayOptions): number {
   return Math.ceil((options.retransmitMultiplier * Math.ceil(Math.log10(hosts + 1))) / options.gossipHosts)

@@ -22,7 +22,7 @@ export interface OverlaySetup {
   options: OverlayOptions
   random: Random
   host: HostId
-  /** Of this process, as the underlay tells it to the others. */
+  /** The number that identifies this process in the underlay. */
   life: number
 }
 
@@ -38,10 +38,10 @@ export interface KeyView {
 }
 
 /**
- * Agents, the entries that hosts own, and hints that all share, as one pure machine whose messages are bytes. Who is
- * there is an input; the underlay carries the payloads.
+ * The overlay as a pure state machine. It replicates agent memberships, per-node keys and shared hints. The underlay
+ * supplies the cluster membership as input and transports the encoded payloads.
  *
- * Feed it with `step`, take what it wants with `ready` after each step, and give a tick at `deadlineMs()`.
+ * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
  */
 export class OverlayCore {
   readonly counters = new OverlayCounters()
@@ -61,7 +61,7 @@ export class OverlayCore {
     this.#syncAtMs = now.monotonicMs + random.float() * options.syncIntervalMs
   }
 
-  /** The hosts that take part in it, ourselves among them. */
+  /** Returns the members of an agent, including this node if it has joined. */
   members(agent: string): MemberView[] {
     const found: MemberView[] = []
     for (const { host, entries } of this.#entries.sources()) {
@@ -71,7 +71,7 @@ export class OverlayCore {
     return found
   }
 
-  /** What that host said under that key; null: nothing. */
+  /** Returns the value that a node has published under a key, or null. */
   get(host: HostId, key: string): Uint8Array | null {
     for (const source of this.#entries.sources()) {
       if (source.host === host) return source.entries.get(plainKey(key))?.value ?? null
@@ -79,7 +79,7 @@ export class OverlayCore {
     return null
   }
 
-  /** What hosts said under keys that begin so. */
+  /** Returns the entries of all nodes whose key starts with `prefix`. */
   keys(prefix: string): KeyView[] {
     const found: KeyView[] = []
     for (const { host, entries } of this.#entries.sources()) {
@@ -104,12 +104,12 @@ export class OverlayCore {
     return found
   }
 
-  /** Other hosts, whose entries are followed. */
+  /** Number of other nodes whose entries are replicated here. */
   get hosts(): number {
     return this.#entries.hostsCount
   }
 
-  /** Entries of all hosts, tombstones too, with their bytes; and hints. */
+  /** The number and size of the entries of all nodes, and the number of hints. Includes tombstones. */
   get sizes(): { entries: number; bytes: number; hints: number } {
     const sizes = { entries: 0, bytes: 0, hints: this.#hints.map.size }
     for (const { entries } of this.#entries.sources()) {
@@ -119,7 +119,7 @@ export class OverlayCore {
     return sizes
   }
 
-  /** Why this write is not possible; null: it is. */
+  /** Returns why a write would be rejected, or null if it is valid. */
   refuses(write: Write): Refusal | null {
     switch (write.type) {
       case 'join':
@@ -138,7 +138,7 @@ export class OverlayCore {
     }
   }
 
-  /** When the next tick is due. */
+  /** Returns when the next tick is due. */
   deadlineMs(): number {
     const { own } = this.#entries
     return Math.min(this.#syncAtMs, this.#gossipAtMs, own.deadlineMs(), this.#hints.deadlineMs())
@@ -178,7 +178,7 @@ export class OverlayCore {
   }
 
   #write(write: Write, now: Now): void {
-    assert(this.refuses(write) === null, 'A write that is refused must not be given')
+    assert(this.refuses(write) === null, 'A write must be validated with refuses() first')
     const hosts = this.#entries.hostsCount + 1
     switch (write.type) {
       case 'join':
@@ -268,7 +268,7 @@ export class OverlayCore {
     for (const to of this.#pick(options.gossipHosts)) outbox.sendEncoded(to, bytes, messages)
   }
 
-  /** Different hosts, at random. */
+  /** Picks up to `count` distinct random nodes. */
   #pick(count: number): HostId[] {
     const hosts = [...this.#entries.hosts]
     const { random } = this.#context
@@ -282,7 +282,7 @@ export class OverlayCore {
   }
 }
 
-/** Text that comes back from UTF-8 as it was, of 1 to {@link KEY_BYTES_MAX} bytes. */
+/** True if the text is well-formed Unicode of 1 to {@link KEY_BYTES_MAX} UTF-8 bytes. */
 function isKey(text: string): boolean {
   if (text.length === 0 || text.length > KEY_BYTES_MAX) return false
   const bytes = Buffer.from(text)

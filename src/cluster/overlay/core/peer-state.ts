@@ -4,40 +4,42 @@ import type { Delta, Position } from './message.ts'
 import { HOST_BYTES_MAX, HOST_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'
 import { Entries, type Entry, entryBytes } from './versioned-map.ts'
 
-/** Names a host in one of its lives, in 48 bits: two that are equal would only delay each other's news. */
+/**
+ * Returns a 48-bit hash that identifies one process of a node in digests. A collision only delays the updates of the
+ * two.
+ */
 export function markOf(host: HostId, life: number): number {
   const [a, b] = hashText(`${host} ${life}`)
   return a * 2 ** 16 + (b & 0xffff)
 }
 
-/** Entries of one host in one life, with where they are told of: our own, or a replica. */
+/** The entries of one process and their gossip state. Either the local entries or a copy of another node's. */
 export interface Source {
   readonly host: HostId
   readonly life: number
   readonly mark: number
-  /** Always complete up to its version. */
+  /** The entries, which are always complete up to their version. */
   readonly entries: Entries
   readonly position: Position
-  /** So many more rounds its news are told. */
+  /** Remaining rounds for which this source's position is gossiped. */
   rounds: number
 }
 
-/** A key that changed: before and after, undefined where nothing stood there. */
+/** The entry of a key before and after a change. Undefined means that the key was absent. */
 export interface Change {
   key: string
   previous: Entry | undefined
   entry: Entry | undefined
 }
 
-/** Why a delta was not used. */
+/** Why a delta was not applied. */
 export type Rejection = 'stale' | 'gap' | 'refused'
 
 /**
- * The entries of another host in one life, as far as they are known here.
+ * The local copy of the entries of another node's process.
  *
- * Who missed a deletion that is forgotten by now cannot know which of its entries are gone: it reads all anew, beside
- * what it has, and takes that over once it is complete up to where the sender stood. What is passed on to others is
- * always complete.
+ * A copy that missed a purged tombstone cannot know which keys were deleted. It then resynchronizes all entries into a
+ * second map, and swaps that in once it has reached the sender's version. Only the complete map is read and forwarded.
  */
 export class Replica implements Source {
   readonly host: HostId
@@ -45,10 +47,13 @@ export class Replica implements Source {
   readonly mark: number
   entries = new Entries()
   rounds = 0
-  /** Somebody was asked for this version, and until then nobody else is. A host just seen is asked for anything. */
+  /**
+   * The version last requested from a peer. It starts at 1, so that a new node's entries are requested. No other peer
+   * is asked before `askedUntilMs`.
+   */
   askedVersion = 1
   askedUntilMs = 0
-  #anew: { entries: Entries; target: number } | null = null
+  #resync: { entries: Entries; target: number } | null = null
 
   constructor(host: HostId, life: number) {
     this.host = host
@@ -58,44 +63,45 @@ export class Replica implements Source {
 
   get position(): Position {
     const { mark } = this
-    if (this.#anew === null) return { mark, version: this.entries.version, resetTo: 0 }
-    return { mark, version: this.#anew.entries.version, resetTo: this.#anew.entries.forgotten }
+    if (this.#resync === null) return { mark, version: this.entries.version, resetTo: 0 }
+    return { mark, version: this.#resync.entries.version, resetTo: this.#resync.entries.forgotten }
   }
 
-  /** Gives what changed, which may be nothing yet. */
+  /** Applies a delta and returns the visible changes. There are none while a resynchronization is incomplete. */
   apply(delta: Delta): Change[] | Rejection {
     if (delta.last > Math.max(this.entries.version, this.position.version) + VERSION_LEAP_MAX) return 'refused'
-    const anew = this.#anew
-    const contained = anew === null ? this.entries.version : Math.max(anew.entries.version, anew.entries.forgotten)
-    if (delta.forgotten > contained) return this.#begin(delta)
-    // The sender misses deletions that are contained here.
-    if (anew !== null) return delta.last < anew.entries.forgotten ? 'stale' : this.#continue(delta)
+    const resync = this.#resync
+    const contained =
+      resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.forgotten)
+    if (delta.forgotten > contained) return this.#beginResync(delta)
+    // During a resynchronization, ignore a sender that is behind the deletions already reflected in it.
+    if (resync !== null) return delta.last < resync.entries.forgotten ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.forgotten)
     return changes
   }
 
-  #begin(delta: Delta): Change[] | Rejection {
+  #beginResync(delta: Delta): Change[] | Rejection {
     if (delta.from !== 0) return 'gap'
     const entries = new Entries()
     entries.forgotten = delta.forgotten
     const outcome = extend(entries, delta)
     if (typeof outcome === 'string') return outcome
-    this.#anew = { entries, target: delta.last }
-    return this.#finish()
+    this.#resync = { entries, target: delta.last }
+    return this.#finishResync()
   }
 
-  #continue(delta: Delta): Change[] | Rejection {
-    const { entries } = this.#anew!
+  #continueResync(delta: Delta): Change[] | Rejection {
+    const { entries } = this.#resync!
     const outcome = extend(entries, delta)
     if (typeof outcome === 'string') return outcome
     if (delta.forgotten <= entries.version) entries.forget(delta.forgotten)
-    return this.#finish()
+    return this.#finishResync()
   }
 
-  /** Takes over what was read anew, once it is complete. */
-  #finish(): Change[] {
-    const { entries, target } = this.#anew!
+  /** Swaps in the resynchronized entries if they are complete, and returns the differences. */
+  #finishResync(): Change[] {
+    const { entries, target } = this.#resync!
     if (entries.version < target) return []
     const changes: Change[] = []
     for (const previous of this.entries.values()) {
@@ -106,12 +112,12 @@ export class Replica implements Source {
       if (previous?.version !== entry.version) changes.push({ key: entry.key, previous, entry })
     }
     this.entries = entries
-    this.#anew = null
+    this.#resync = null
     return changes
   }
 }
 
-/** What somebody at that position lacks; null: nothing, or nothing that would be of use. */
+/** Returns the delta for a peer at `position`, or null if there is nothing that the peer can use. */
 export function makeDelta(source: Source, position: Position, bytesMax: number): Delta | null {
   const { host, life } = source
   const { version: last, forgotten } = source.entries
@@ -132,19 +138,19 @@ export function makeDelta(source: Source, position: Position, bytesMax: number):
   return to === from ? null : { type: 'delta', host, life, from, to, last, forgotten, entries }
 }
 
-/** Puts what is new into it. */
+/** Adds the delta's new entries to `entries`. */
 function extend(entries: Entries, delta: Delta): Change[] | Rejection {
   if (delta.from > entries.version) return 'gap'
   if (delta.to <= entries.version) return 'stale'
-  const news = delta.entries.filter((entry) => entry.version > entries.version)
+  const newEntries = delta.entries.filter((entry) => entry.version > entries.version)
   let { bytes, size } = entries
-  for (const entry of news) {
+  for (const entry of newEntries) {
     const previous = entries.get(entry.key)
     bytes += entryBytes(entry) - (previous === undefined ? 0 : entryBytes(previous))
     if (previous === undefined) size++
   }
   if (bytes > HOST_BYTES_MAX || size > HOST_ENTRIES_MAX) return 'refused'
-  const changes = news.map((entry) => ({ key: entry.key, previous: entries.put(entry), entry }))
+  const changes = newEntries.map((entry) => ({ key: entry.key, previous: entries.put(entry), entry }))
   entries.advance(delta.to)
   return changes
 }

@@ -1,16 +1,16 @@
 import { assert } from '../../../base/assert.ts'
 
-/** One key of one host. */
+/** One versioned key-value pair of a node. */
 export interface Entry {
-  /** {@link memberKey} or {@link plainKey}. */
+  /** A key built by {@link memberKey} or {@link plainKey}. */
   readonly key: string
-  /** Null: deleted. */
+  /** Null for a tombstone. */
   readonly value: Uint8Array | null
-  /** The owner's counter at this write: each of its writes has another. */
+  /** The owner's write counter at this write. Unique among the owner's entries. */
   readonly version: number
 }
 
-/** Where an agent's membership stands: the value is the metadata. */
+/** Returns the key that records membership in an agent. Its value is the member's metadata. */
 export function memberKey(agent: string): string {
   return `a${agent}`
 }
@@ -19,32 +19,32 @@ export function plainKey(key: string): string {
   return `k${key}`
 }
 
-/** Null: no key of ours. */
+/** Splits a key into its kind and name. Returns null if the key is invalid. */
 export function parseKey(key: string): { kind: 'member' | 'key'; name: string } | null {
   if (key.length < 2) return null
   if (key[0] === 'a') return { kind: 'member', name: key.slice(1) }
   return key[0] === 'k' ? { kind: 'key', name: key.slice(1) } : null
 }
 
-/** On the wire, at most. */
+/** Returns an upper bound on an entry's encoded size. */
 export function entryBytes(entry: Entry): number {
   return Buffer.byteLength(entry.key) + (entry.value?.length ?? 0) + 16
 }
 
 /**
- * The entries of one host, with tombstones: a map in the order of versions.
+ * The entries of one node, including tombstones, ordered by version.
  *
- * Whoever knows version v of a host has exactly those of its entries whose last write is at most v; a delta is all that
- * was last written after it. Raising {@link forgotten} is a write of the owner, too, so that two copies at one version
- * are equal.
+ * A copy at version v holds exactly the entries whose last write is at most v, so a delta is every entry written after
+ * v. Raising {@link forgotten} also takes a version, so that copies at the same version are identical.
  *
- * Source: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt), 2008.
+ * Source: van Renesse et al., "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols" (Scuttlebutt),
+ * 2008.
  */
 export class Entries {
-  /** In the order of versions: a key that is written again moves to the end. */
+  /** Insertion order is version order, because an overwritten key is moved to the end. */
   readonly #entries = new Map<string, Entry>()
   #version = 0
-  /** Tombstones up to this version are gone. */
+  /** Tombstones up to this version have been purged. */
   forgotten = 0
   bytes = 0
 
@@ -60,12 +60,12 @@ export class Entries {
     return this.#entries.get(key)
   }
 
-  /** Tombstones as well. */
+  /** Iterates over all entries, including tombstones. */
   values(): IterableIterator<Entry> {
     return this.#entries.values()
   }
 
-  /** Gives what stood there before. */
+  /** Stores an entry and returns the one that it replaces. */
   put(entry: Entry): Entry | undefined {
     assert(entry.version > this.#version, 'Entries must be put in the order of their versions')
     const previous = this.#entries.get(entry.key)
@@ -74,14 +74,14 @@ export class Entries {
       this.#entries.delete(entry.key)
     }
     this.#version = entry.version
-    // A deletion may come from who has not forgotten it yet.
+    // A peer may still send a tombstone that has been purged here.
     if (entry.value === null && entry.version <= this.forgotten) return previous
     this.#entries.set(entry.key, entry)
     this.bytes += entryBytes(entry)
     return previous
   }
 
-  /** Up to here all is known. */
+  /** Marks the map as complete up to `version`. */
   advance(version: number): void {
     assert(version >= this.#version, 'Versions must not go back')
     this.#version = version
@@ -98,7 +98,7 @@ export class Entries {
     }
   }
 
-  /** What was written after `version`, in order. */
+  /** Iterates in order over the entries written after `version`. */
   *since(version: number): Generator<Entry> {
     for (const entry of this.#entries.values()) if (entry.version > version) yield entry
   }

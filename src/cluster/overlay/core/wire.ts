@@ -31,7 +31,7 @@ const TYPE = { digest: 1, delta: 2, 'hint-sums': 3, hints: 4 } as const satisfie
 
 export interface DecodedPayload {
   messages: Message[]
-  /** Messages of types that a later version has: skipped. */
+  /** Number of messages skipped because their type is unknown to this version. */
   unknown: number
 }
 
@@ -47,7 +47,7 @@ export function encodePayload(messages: readonly Message[]): Uint8Array {
   return writer.bytes()
 }
 
-/** Null: malformed. */
+/** Decodes a payload. Returns null if it is malformed. */
 export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
   const reader = new FieldReader(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
   if (reader.uint8() !== WIRE_VERSION) return null
@@ -64,12 +64,12 @@ export function decodePayload(bytes: Uint8Array): DecodedPayload | null {
   return decoded
 }
 
-/** What one position takes. */
+/** Returns the encoded size of a position. */
 export function positionBytes(position: Position): number {
   return varintBytes(position.mark) + varintBytes(position.version) + varintBytes(position.resetTo)
 }
 
-/** What one hint takes, at most. */
+/** Returns an upper bound on a hint's encoded size. */
 export function hintBytes(hint: Hint): number {
   return Buffer.byteLength(hint.key) + Buffer.byteLength(hint.by) + (hint.value?.length ?? 0) + 24
 }

@@ -4,55 +4,55 @@ import type { FormingEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
 
-/** Which cluster a host belongs to: kept in its data folder. */
+/** Identifies the cluster that a node belongs to. Stored in the data directory. */
 export interface ClusterIdentity {
   readonly id: ClusterId
-  /** Wall clock of the founder, ms since 1970: the older one of two clusters is known by it. */
+  /** The founder's wall clock at formation, in ms since 1970. Decides which of two clusters is older. */
   readonly formedAtMs: number
-  /** This host founded it, and nobody else was ever seen in it. */
+  /** True if this node founded the cluster and has never seen another member in it. */
   readonly lonely: boolean
-  /** This host founded it, and has not said yet that all that belongs to that is done. */
+  /** True if this node founded the cluster and has not finished initializing it. */
   readonly founding: boolean
 }
 
 export interface FormingOptions {
   self: HostId
   life: number
-  /** Wall clock now, ms since 1970. */
+  /** The wall clock at start, in ms since 1970. */
   startedMs: number
   address: Address
   /** Whether any seed is configured. */
   seeded: boolean
-  /** `cluster.expect`: so many hosts form together; 0 and 1 = not set. */
+  /** `cluster.expect`: the number of nodes that must meet to form the cluster. 0 and 1 mean unset. */
   expect: number
-  /** Null for a host that never was in a cluster. */
+  /** Null if the node has never been in a cluster. */
   cluster: ClusterIdentity | null
-  /** Random; the id of a cluster that this host founds, and what it takes for the next one. */
+  /** Generates a random id for a cluster that this node founds. */
   freshClusterId: () => ClusterId
-  /** Data of users is here: such a cluster never dissolves. */
+  /** True if the node holds user data, in which case its cluster is never dissolved. */
   userData: boolean
 }
 
 export type FormingInput =
   | { type: 'tick' }
-  /** A hello of our cluster's name. */
+  /** A hello that carries our cluster name. */
   | { type: 'hello'; from: Address; header: Header; hello: Hello }
-  /** Another packet of our name, whose sender is in another cluster than we are. */
+  /** Any other packet that carries our cluster name but a different cluster id. */
   | { type: 'heard'; from: Address }
-  /** A packet of our own came back from there: a seed's address is ours. */
+  /** One of our own packets arrived from this address, so a seed address points to this node. */
   | { type: 'self'; from: Address }
-  /** All addresses of the seeds; `complete`: every name was found. */
+  /** The resolved seed addresses. `complete` is true if every name resolved. */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
-  /** What the founder of a cluster has to do is done, and on disk. */
+  /** The founder has initialized the cluster and persisted the result. */
   | { type: 'founded' }
-  /** Somebody else was seen in our cluster. */
+  /** Another member has been seen in our cluster. */
   | { type: 'company' }
-  /** Answer to `dissolve`: what was founded is wiped, or it cannot be. */
+  /** The result of a `dissolve` event. `done` is false if the local cluster could not be wiped. */
   | { type: 'dissolved'; done: boolean }
   | { type: 'moved'; address: Address }
 
-/** A host without a cluster, heard of late. */
+/** A node without a cluster that has sent us a hello recently. */
 interface Sighting {
   address: Address
   life: number
@@ -60,15 +60,15 @@ interface Sighting {
   heardMs: number
 }
 
-/** An unformed host says hello to everybody it knows of so often, in ms. */
+/** Interval at which a node without a cluster sends hellos to every address that it knows. */
 export const HELLO_MS = 500
-/** Who was not heard for so long is not seen any more, in ms. */
+/** A sighting expires after this long without a new hello. */
 export const SIGHT_MS = 5_000
-/** An echo older than this, in ms, may come from a socket's buffer after a pause, and does not count. */
+/** Echoes of hellos older than this are ignored, because they may have waited in a socket buffer during a pause. */
 export const ECHO_MS = 3_000
-/** A host whose only seed is itself listens for so long, in ms. */
+/** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
 export const LISTEN_MS = 3_000
-const DOUBLE_MS = 1_000
+const DUPLICATE_CONFIRM_MS = 1_000
 const WAITING_EVENT_MS = 10_000
 const REFUSED_EVENT_MS = 60_000
 const SIGHTINGS_MAX = 256
@@ -76,22 +76,25 @@ const ANSWERED_MAX = 256
 const ANSWER_MS = 500
 
 /**
- * Who may found a cluster, who waits, and what happens when two meet, as a pure machine.
+ * The state machine for cluster formation. It decides which node founds a cluster, and what happens when two clusters
+ * meet.
  *
- * - No seeds: forms at once. Only seed is itself: listens 3 s, then forms. `expect` N: N hosts without a cluster that
- *   all see each other form; the lowest id of those with `expect` founds. Another seed and no `expect`: waits, and says so.
- * - A host without a cluster adopts the first one of its name that it meets.
- * - A fresh cluster (one founder, nobody else ever, no user data) that meets an older or a grown one dissolves into it.
- *   All others refuse each other.
+ * - Without seeds, a node founds a cluster immediately. If its only seed is itself, it listens for 3 s first.
+ * - With `expect` N, a cluster forms when N nodes without one all see each other. The founder is the lowest id among
+ *   the nodes that have `expect` set.
+ * - With another seed and no `expect`, a node waits and reports that.
+ * - A node without a cluster joins the first cluster with its cluster name that it meets.
+ * - A fresh cluster (only ever its founder, and no user data) dissolves into an older or a non-fresh one. Any other two
+ *   clusters refuse to merge.
  *
- * Where N is the number of all hosts, at most one of them founds: the founder needs the support of all N, in answers to
- * its own latest hellos, and a host that sees a lower id never gets the support of that one.
+ * If N is the total number of nodes, at most one founds a cluster: the founder needs the support of all N in replies to
+ * its own recent hellos, and a node never supports an id higher than its own.
  */
 export class Forming {
   hellos: { to: Address; hello: Hello }[] = []
   readonly events: FormingEvent[] = []
   #cluster: ClusterIdentity | null
-  /** While the host wipes what it founded: where to go then. */
+  /** Set while the node wipes the cluster that it founded. Holds the cluster to join afterwards. */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
   readonly #options: FormingOptions
   readonly #startMs: number
@@ -101,15 +104,15 @@ export class Forming {
   #seedsComplete = false
   #userData: boolean
   readonly #sightings = new Map<HostId, Sighting>()
-  /** When each of the last hellos was sent: an echo tells how old it is. */
+  /** Send times of the recent hellos, used to compute the age of an echo. */
   readonly #sentMs: { seq: number; atMs: number }[] = []
   readonly #answeredMs = new Map<Address, number>()
   readonly #refusedMs = new Map<ClusterId, number>()
-  #double: { life: number; sinceMs: number } | null = null
+  #duplicate: { life: number; sinceMs: number } | null = null
   #seq = 0
   #listeningSinceMs: number
   #helloAtMs: number
-  #waitingSaid: { reason: string; sees: number; atMs: number } | null = null
+  #lastWaitingEvent: { reason: string; sees: number; atMs: number } | null = null
 
   constructor(options: FormingOptions, now: number) {
     assert(options.expect >= 0, 'cluster.expect must not be negative')
@@ -123,12 +126,12 @@ export class Forming {
     if (this.#cluster === null && this.#mayFormAlone(now)) this.#found(now)
   }
 
-  /** Null: none yet, or it is being dissolved. */
+  /** The current cluster. Null before one has formed and while it is being dissolved. */
   get cluster(): ClusterIdentity | null {
     return this.#dissolving === null ? this.#cluster : null
   }
 
-  /** What the disk should hold: while it is being dissolved, still the old one. */
+  /** The cluster identity to persist. Unlike `cluster`, it keeps the old value during a dissolve. */
   get kept(): ClusterIdentity | null {
     return this.#cluster
   }
@@ -142,10 +145,10 @@ export class Forming {
       case 'tick':
         break
       case 'hello':
-        this.#hear(input.from, input.header, input.hello, now)
+        this.#onHello(input.from, input.header, input.hello, now)
         break
       case 'heard':
-        this.#greet(input.from, true, now)
+        this.#sendHello(input.from, true, now)
         break
       case 'self':
         this.#selfAddresses.add(input.from)
@@ -172,11 +175,11 @@ export class Forming {
       default:
         unreachable(input)
     }
-    if (this.#cluster === null) this.#seek(now)
+    if (this.#cluster === null) this.#discover(now)
   }
 
-  /** Without a cluster: sees who else is, says hello, forms when it may. */
-  #seek(now: number): void {
+  /** Runs while there is no cluster: expires sightings, founds a cluster if allowed, and sends hellos. */
+  #discover(now: number): void {
     for (const [id, sighting] of this.#sightings) if (now - sighting.heardMs > SIGHT_MS) this.#sightings.delete(id)
     if (this.#mayFormAlone(now) || this.#mayFormTogether(now)) return this.#found(now)
     if (now < this.#helloAtMs) return
@@ -189,10 +192,10 @@ export class Forming {
       to.add(address)
       for (const known of hello.known) if (to.size < SIGHTINGS_MAX) to.add(known)
     }
-    // A hello that comes back tells that the address is ours.
+    // Seeds may include this node. A hello that comes back to us reveals that, and the address is skipped from then on.
     for (const address of to)
       if (!this.#isSelf(address)) this.hellos.push({ to: address, hello: this.#hello(address, true) })
-    this.#sayWaiting(now)
+    this.#reportWaiting(now)
   }
 
   #mayFormAlone(now: number): boolean {
@@ -210,7 +213,10 @@ export class Forming {
     return this.#seedsComplete && this.#seeds.length > 0 && this.#seeds.every((seed) => this.#isSelf(seed))
   }
 
-  /** All that this host sees support it, see the same hosts, and answer its latest hellos. */
+  /**
+   * True if enough nodes are visible and all of them support this node, see the same set of nodes, and echo a recent
+   * hello.
+   */
   #mayFormTogether(now: number): boolean {
     const { self, expect } = this.#options
     if (expect === 0) return false
@@ -243,26 +249,26 @@ export class Forming {
     this.events.push({ type: 'adopted', clusterId: cluster.id, contact })
   }
 
-  #hear(from: Address, header: Header, hello: Hello, now: number): void {
+  #onHello(from: Address, header: Header, hello: Hello, now: number): void {
     const cluster: ClusterIdentity | null =
       header.clusterId === ''
         ? null
         : { id: header.clusterId, formedAtMs: hello.formedAtMs, lonely: false, founding: false }
     if (this.#cluster === null) {
       if (cluster !== null) return this.#adopt(cluster, hello.address)
-      this.#see(from, header, hello, now)
-    } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#meet(cluster, hello, now)
-    // Who is in no cluster either says hello by itself.
-    if (hello.asks && this.#cluster !== null) this.#greet(from, false, now)
+      this.#recordSighting(from, header, hello, now)
+    } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
+    // A node without a cluster need not reply, because it sends hellos periodically anyway.
+    if (hello.asks && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
-  #see(from: Address, header: Header, hello: Hello, now: number): void {
-    if (header.sender === this.#options.self) return this.#seeDouble(from, header, now)
+  #recordSighting(from: Address, header: Header, hello: Hello, now: number): void {
+    if (header.sender === this.#options.self) return this.#onDuplicateId(from, header, now)
     const known = this.#sightings.get(header.sender)
     if (known === undefined && this.#sightings.size >= SIGHTINGS_MAX) return
     let { echo } = hello
     if (known !== undefined && known.life === header.life) {
-      // An older one was overtaken. What came to another address of ours has no echo.
+      // Ignore a reordered hello. Keep the highest echo, because a hello sent to another of our addresses carries none.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
@@ -274,17 +280,21 @@ export class Forming {
     })
   }
 
-  /** Our id from another process. What an earlier life of ours sent is not heard for a second: then it is a double. */
-  #seeDouble(from: Address, header: Header, now: number): void {
-    if (this.#double === null || this.#double.life !== header.life) this.#double = { life: header.life, sinceMs: now }
-    else if (now - this.#double.sinceMs >= DOUBLE_MS) {
-      this.#double.sinceMs = now
+  /**
+   * Handles a hello with our node id from another process. It counts as a duplicate only if such hellos keep arriving
+   * for a second, which rules out delayed packets from before a restart.
+   */
+  #onDuplicateId(from: Address, header: Header, now: number): void {
+    if (this.#duplicate === null || this.#duplicate.life !== header.life)
+      this.#duplicate = { life: header.life, sinceMs: now }
+    else if (now - this.#duplicate.sinceMs >= DUPLICATE_CONFIRM_MS) {
+      this.#duplicate.sinceMs = now
       this.events.push({ type: 'duplicate-id', address: from, refused: header.life < this.#options.life })
     }
   }
 
-  /** Another cluster of our name. */
-  #meet(other: ClusterIdentity, hello: Hello, now: number): void {
+  /** Handles a hello from a different cluster that has our cluster name. */
+  #onOtherCluster(other: ClusterIdentity, hello: Hello, now: number): void {
     const own = this.#cluster!
     if (this.#dissolving !== null) return
     const older = other.formedAtMs < own.formedAtMs || (other.formedAtMs === own.formedAtMs && other.id < own.id)
@@ -293,10 +303,10 @@ export class Forming {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // It will come to us: it hears of us by the answer.
+    // The other cluster will dissolve into ours when it receives our reply.
     if (hello.fresh && (!this.#fresh() || !older)) return
-    const saidMs = this.#refusedMs.get(other.id)
-    if (saidMs !== undefined && now - saidMs < REFUSED_EVENT_MS) return
+    const reportedMs = this.#refusedMs.get(other.id)
+    if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return
     remember(this.#refusedMs, other.id, now)
     this.events.push({ type: 'refused-cluster', clusterId: other.id, address: hello.address })
   }
@@ -309,8 +319,10 @@ export class Forming {
     else this.#userData = true
   }
 
-  /** Says who we are, but not more often than twice a second to one address: two clusters do not shout at each other. */
-  #greet(to: Address, asks: boolean, now: number): void {
+  /**
+   * Sends a hello, at most twice a second per address, so that two clusters do not reply to each other in a tight loop.
+   */
+  #sendHello(to: Address, asks: boolean, now: number): void {
     if (this.#dissolving !== null || now - (this.#answeredMs.get(to) ?? Number.NEGATIVE_INFINITY) < ANSWER_MS) return
     remember(this.#answeredMs, to, now)
     this.hellos.push({ to, hello: this.#hello(to, asks) })
@@ -344,7 +356,7 @@ export class Forming {
     return this.#cluster?.lonely === true && !this.#userData
   }
 
-  /** The lowest id of those that may found; empty where nobody may. */
+  /** Returns the lowest id among the nodes that may found a cluster, or an empty string if there is none. */
   #candidate(): HostId | '' {
     let lowest: HostId | '' = this.#options.expect > 0 ? this.#options.self : ''
     for (const [id, { hello }] of this.#sightings) if (hello.expect > 0 && (lowest === '' || id < lowest)) lowest = id
@@ -359,18 +371,18 @@ export class Forming {
     return address === this.#address || this.#selfAddresses.has(address)
   }
 
-  #sayWaiting(now: number): void {
+  #reportWaiting(now: number): void {
     const { expect } = this.#options
     const sees = this.#sightings.size + 1
     const reason = expect > 1 ? 'expecting' : this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
-    const said = this.#waitingSaid
-    if (said !== null && said.reason === reason && said.sees === sees && now - said.atMs < WAITING_EVENT_MS) return
-    this.#waitingSaid = { reason, sees, atMs: now }
+    const last = this.#lastWaitingEvent
+    if (last !== null && last.reason === reason && last.sees === sees && now - last.atMs < WAITING_EVENT_MS) return
+    this.#lastWaitingEvent = { reason, sees, atMs: now }
     this.events.push({ type: 'waiting', reason, sees, expect })
   }
 }
 
-/** The same for the same hosts, in any order: FNV-1a over the sorted ids, 32 bits. */
+/** Returns an order-independent digest of node ids: 32-bit FNV-1a over the sorted ids. */
 export function digestOf(ids: readonly HostId[]): number {
   let hash = 0x811c9dc5
   for (const id of [...ids].sort()) {

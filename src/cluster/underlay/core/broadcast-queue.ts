@@ -6,7 +6,9 @@ export type Rumour = Alive | Accusation | Left
 
 interface Entry {
   readonly subject: HostId
-  /** Set for suspicions only: those of different accusers confirm each other, and travel beside each other. */
+  /**
+   * Set only for suspicions. Suspicions from different accusers confirm each other, so they are queued side by side.
+   */
   readonly accuser: HostId | ''
   readonly bytes: Uint8Array
   transmits: number
@@ -14,13 +16,13 @@ interface Entry {
 }
 
 /**
- * What is passed on: the least told first, among those the newest. News of a host replace what was said of it before,
- * so the queue is bounded by the number of hosts and accusers.
+ * The queue of membership updates to gossip. The least transmitted update goes first, and among equals the newest. An
+ * update about a node replaces earlier ones about it, so the size is bounded by the number of nodes and accusers.
  *
  * Source: memberlist, TransmitLimitedQueue.
  */
 export class GossipQueue {
-  /** By transmissions; within, the newest last. */
+  /** Entries grouped by transmit count. Within a group, the newest is last. */
   readonly #levels: Entry[][] = []
   readonly #bySubject = new Map<HostId, Entry[]>()
 
@@ -49,28 +51,28 @@ export class GossipQueue {
     this.#level(0).push(entry)
   }
 
-  /** Forgets what is said of a host. */
+  /** Removes all queued updates about a node. */
   drop(subject: HostId): void {
     for (const entry of this.#bySubject.get(subject) ?? []) entry.gone = true
     this.#bySubject.delete(subject)
   }
 
   /**
-   * Takes what fits into `roomBytes`, each once more told.
-   * @param limit of transmissions: see retransmitLimit()
+   * Returns the updates that fit into `roomBytes`, and counts one transmission for each.
+   * @param limit transmissions after which an update is dropped; see retransmitLimit()
    */
   take(roomBytes: number, limit: number): Uint8Array[] {
     const taken: Entry[] = []
     if (this.empty) this.#levels.length = 0
-    let room = roomBytes
-    for (let level = 0; level < this.#levels.length && room > 0; level++) {
+    let freeBytes = roomBytes
+    for (let level = 0; level < this.#levels.length && freeBytes > 0; level++) {
       const entries = this.#levels[level]!
       const kept: Entry[] = []
       for (let at = entries.length - 1; at >= 0; at--) {
         const entry = entries[at]!
         if (entry.gone) continue
-        if (entry.transmits < limit && entry.bytes.length <= room) {
-          room -= entry.bytes.length
+        if (entry.transmits < limit && entry.bytes.length <= freeBytes) {
+          freeBytes -= entry.bytes.length
           taken.push(entry)
         } else if (entry.transmits < limit) kept.push(entry)
         else this.#forget(entry)

@@ -2,10 +2,10 @@ import { assert } from '../../../base/assert.ts'
 import { ByteFieldReader, ByteFieldWriter } from '../../binary.ts'
 import { isAddress, METADATA_BYTES_MAX, type Metadata } from './member.ts'
 
-/** Names and ids on the wire: printable ASCII, so that a length in letters is a length in bytes. */
+/** Maximum length of names and ids on the wire. They are printable ASCII, so characters and bytes are the same. */
 export const NAME_BYTES_MAX = 64
 
-/** The fields of the underlay. Values are our own, and asserted. */
+/** Writes the underlay's field types. The values come from this node, so invalid ones fail an assertion. */
 export class FieldWriter extends ByteFieldWriter {
   uint16(value: number): void {
     this.reserve(2)
@@ -17,15 +17,18 @@ export class FieldWriter extends ByteFieldWriter {
     this.at = this.buffer.writeUIntBE(value, this.at, 6)
   }
 
-  /** Up to 2^53 - 1. */
+  /** Writes an integer of at most 2^53 - 1. */
   uint64(value: number): void {
     this.uint32(Math.floor(value / 2 ** 32))
     this.uint32(value % 2 ** 32)
   }
 
-  /** Of printable ASCII. */
+  /** Writes a printable ASCII string with a one-byte length. */
   name(text: string): void {
-    assert(text.length <= NAME_BYTES_MAX && isAscii(text), `A name on the wire must be ASCII, 64 letters: "${text}"`)
+    assert(
+      text.length <= NAME_BYTES_MAX && isAscii(text),
+      `A name on the wire must be at most 64 ASCII characters: "${text}"`,
+    )
     this.uint8(text.length)
     this.reserve(text.length)
     this.at += this.buffer.write(text, this.at, 'latin1')
@@ -43,7 +46,7 @@ export class FieldWriter extends ByteFieldWriter {
     this.patch16(lengthAt, length)
   }
 
-  /** Writes over what stands at `offset`: a length that is known only afterwards. */
+  /** Overwrites the u16 at `offset`. Used for a length that is only known after its content has been written. */
   patch16(offset: number, value: number): void {
     this.buffer.writeUInt16BE(value, offset)
   }
@@ -56,7 +59,7 @@ export class FieldWriter extends ByteFieldWriter {
   }
 }
 
-/** The reverse. */
+/** Reads the fields that {@link FieldWriter} writes. */
 export class FieldReader extends ByteFieldReader {
   uint16(): number {
     return this.take(2) ? this.buffer.readUInt16BE(this.at - 2) : 0
@@ -66,7 +69,7 @@ export class FieldReader extends ByteFieldReader {
     return this.take(6) ? this.buffer.readUIntBE(this.at - 6, 6) : 0
   }
 
-  /** Bad above 2^53 - 1. */
+  /** Reads an integer. Values above 2^53 - 1 are invalid. */
   uint64(): number {
     const high = this.uint32()
     const low = this.uint32()
@@ -74,7 +77,7 @@ export class FieldReader extends ByteFieldReader {
     return this.bad ? 0 : high * 2 ** 32 + low
   }
 
-  /** Printable ASCII, `min` to {@link NAME_BYTES_MAX} letters. */
+  /** Reads a printable ASCII string of `min` to {@link NAME_BYTES_MAX} characters. */
   name(min: 0 | 1): string {
     const length = this.uint8()
     if (length < min || length > NAME_BYTES_MAX || !this.take(length)) {
@@ -106,7 +109,7 @@ export class FieldReader extends ByteFieldReader {
     return metadata
   }
 
-  /** The rest; a copy, which may be kept. */
+  /** Returns a copy of all remaining bytes. */
   rest(): Uint8Array {
     const bytes = new Uint8Array(this.buffer.subarray(this.at, this.end))
     this.at = this.end
@@ -123,7 +126,7 @@ export class FieldReader extends ByteFieldReader {
   }
 }
 
-/** Letters 0x21 to 0x7e: no spaces. */
+/** True if the text has only the characters 0x21 to 0x7e, which excludes spaces. */
 export function isAscii(text: string): boolean {
   return /^[!-~]*$/.test(text)
 }

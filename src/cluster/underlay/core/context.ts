@@ -5,7 +5,7 @@ import type { LocalHealth } from './local-health.ts'
 import type { SwimOptions } from './options.ts'
 import type { Outbox } from './outbox.ts'
 
-/** What the parts of one machine share. */
+/** State shared by the components of one SWIM instance. */
 export interface Context {
   readonly options: SwimOptions
   readonly random: Random
@@ -15,7 +15,7 @@ export interface Context {
   readonly counters: UnderlayCounters
 }
 
-/** Up to `count` of them, each at most once, in random order. Shuffles the array. Source: Fisher and Yates. */
+/** Returns up to `count` distinct random elements, by a partial Fisher-Yates shuffle. Reorders `from` in place. */
 export function choose<T>(from: T[], count: number, random: Random): T[] {
   const chosen = Math.min(count, from.length)
   for (let i = 0; i < chosen; i++) {

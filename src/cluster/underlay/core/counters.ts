@@ -1,6 +1,6 @@
 import { Histogram } from '../../../base/metrics.ts'
 
-/** What the underlay counts, in plain fields: the host gives them to the metrics. */
+/** The underlay's counters, as plain fields. The driver exports them as metrics. */
 export class UnderlayCounters {
   datagramsSent = 0
   datagramBytesSent = 0
@@ -12,15 +12,18 @@ export class UnderlayCounters {
   exchangeBytesSent = 0
   exchangeBytesReceived = 0
 
-  /** Bytes that are no packet, by reason; nothing of them is used. */
+  /** Packets dropped because they could not be decoded, by reason. */
   oversized = 0
   otherVersion = 0
   malformed = 0
-  /** Packets of another cluster name, of another cluster of our name, messages of a later version. */
+  /** Packets with another cluster name, packets with our name but another cluster id, and messages of unknown types. */
   foreignName = 0
   foreignCluster = 0
   unknownMessages = 0
-  /** Refused for a limit: records of hosts, exchanges, pings for others, payloads without a receiver. */
+  /**
+   * Member records, TCP exchanges and ping requests refused at a limit, and payloads dropped because their destination
+   * is down.
+   */
   hostsRefused = 0
   exchangesRefused = 0
   relaysRefused = 0
@@ -29,19 +32,19 @@ export class UnderlayCounters {
   probes = 0
   probesFailed = 0
   indirectProbes = 0
-  /** Answered over TCP only: UDP may be blocked. */
+  /** Probes that were answered only over TCP, which suggests that UDP is blocked. */
   probesByTcp = 0
   nacksMissed = 0
-  /** From ping to ack, direct ones, in seconds. */
+  /** Round-trip time of direct probes, in seconds. */
   readonly probeSeconds = new Histogram([0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1])
 
-  /** Hosts that became suspect, dead, left in our view; what we refuted of ourselves. */
+  /** State changes of other members in the local view, and accusations that this node refuted. */
   suspected = 0
   died = 0
   stopped = 0
   left = 0
   refutations = 0
-  /** Steps that came late, and by how much in all. */
+  /** Number and total delay of steps that ran late because the process stalled. */
   stalls = 0
   stallMs = 0
   payloadsSent = 0

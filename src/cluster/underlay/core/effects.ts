@@ -1,30 +1,36 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Address, ClusterId, HostView, Metadata } from './member.ts'
 
-/** Inputs of a running host that mean the same to the protocol and to the whole underlay. */
+/** The inputs that `Underlay` passes to `Swim` unchanged. */
 export type Command =
-  /** Time went on: given whenever `deadline()` is reached, or later. */
+  /** Advances time. The driver sends it when `deadlineMs()` has been reached. */
   | { type: 'tick' }
-  /** How late the event loop is now, as the host measured: what a late step showed already does not count again. */
+  /** Event loop lag measured by the driver. A stall already detected through a late step is not counted twice. */
   | { type: 'lag'; lagMs: number }
-  /** Our own address or metadata changed; what is left out stays. */
+  /** Changes this node's address or metadata. Omitted fields keep their values. */
   | { type: 'update'; address?: Address; metadata?: Metadata }
-  /** Another layer lost its way to this host: it is probed next. */
+  /** A higher layer has lost its connection to this node, so probe it next. */
   | { type: 'doubt'; host: HostId }
-  /** For the layer above of that host; lost where the host is not reachable. At most 65,535 bytes. */
+  /**
+   * Sends a payload of at most 65,535 bytes to the overlay on another node. Dropped if that node is dead or has left.
+   */
   | { type: 'send'; to: HostId; payload: Uint8Array }
-  /** `forever`: the host leaves, and is not asked again. Else it pauses, and the others expect it back. */
+  /**
+   * Announces a shutdown. With `forever`, the node leaves permanently and is not probed again. Otherwise it is expected
+   * to restart.
+   */
   | { type: 'leave'; forever: boolean }
 
-/** One datagram. */
+/** A UDP datagram to send. */
 export interface Datagram {
   to: Address
   bytes: Uint8Array
 }
 
 /**
- * One exchange over TCP: connect, send this frame, wait for one frame and give it back as `exchanged`, with null where
- * that failed or took longer. Where no answer is wanted, close after sending, and give nothing back.
+ * A TCP request to perform: connect, send one frame, and read one frame. The driver reports the result as an
+ * `exchanged` input, with null after a failure or timeout. If `answered` is false, it closes after sending and reports
+ * nothing.
  */
 export interface Exchange {
   exchange: number
@@ -34,29 +40,29 @@ export interface Exchange {
   timeoutMs: number
 }
 
-/** The answer to a frame that came over TCP; null: there is none, close. */
+/** The response to a TCP request. Null bytes mean: close the connection without a response. */
 export interface Answer {
   request: number
   bytes: Uint8Array | null
 }
 
 export type HostEvent =
-  /** Seen for the first time. */
+  /** The member was seen for the first time. */
   | { type: 'joined'; host: HostView }
-  /** Alive again, after it was suspect, dead or left. */
+  /** The member is alive again after being suspect, dead or left. */
   | { type: 'alive'; host: HostView; previous: HostView }
   | { type: 'suspect'; host: HostView; by: HostId }
-  /** `by` itself: it pauses. */
+  /** If `by` is the member itself, it stopped cleanly. */
   | { type: 'dead'; host: HostView; by: HostId }
   | { type: 'left'; host: HostView }
-  /** Another process runs under this id; comes before `alive`, where both hold. */
+  /** A new process runs under the member's id. If the member also becomes alive, this event comes first. */
   | { type: 'restarted'; host: HostView; previous: HostView }
-  /** Its address or its metadata. */
+  /** The member's address or metadata changed. */
   | { type: 'changed'; host: HostView; previous: HostView }
-  /** Dead or left for so long that it is not remembered any more. */
+  /** The member was removed from the table after being dead or left for a long time. */
   | { type: 'forgotten'; host: HostView }
 
-/** Another running process has our id. The later one is refused, and is silent from now on. */
+/** Another running process has our node id. The process that started later is `refused` and stops sending. */
 export interface DuplicateId {
   type: 'duplicate-id'
   address: Address
@@ -67,27 +73,30 @@ export type SwimEvent =
   | HostEvent
   | DuplicateId
   | { type: 'payload'; from: HostId; payload: Uint8Array }
-  /** We were accused, and said otherwise under this incarnation. */
+  /** This node was reported suspect or dead, and refuted that with this new incarnation. */
   | { type: 'refuted'; incarnation: number; by: HostId }
-  /** A step came later than announced: nobody was blamed for that time. */
+  /** A step ran late because the process stalled. The delay was not counted against any member. */
   | { type: 'stalled'; lateMs: number }
-  /** After `leave`: everybody who could be told was. The machine is silent from now on. */
+  /** The shutdown has been announced. The state machine sends nothing more. */
   | { type: 'departed' }
 
 export type FormingEvent =
   | DuplicateId
-  /** Why there is no cluster yet; again every 10 s. `sees` counts hosts without a cluster, with this one. */
+  /**
+   * Why no cluster has formed yet. Repeated every 10 s. `sees` counts the visible nodes without a cluster, including
+   * this one.
+   */
   | { type: 'waiting'; reason: 'listening' | 'expecting' | 'seeds-silent'; sees: number; expect: number }
-  /** This host founded the cluster. */
+  /** This node founded the cluster. */
   | { type: 'formed'; clusterId: ClusterId; formedAtMs: number }
-  /** This host found its cluster. */
+  /** This node joined an existing cluster. */
   | { type: 'adopted'; clusterId: ClusterId; contact: Address }
   /**
-   * A cluster of our name is there, and ours is fresh: wipe what was founded, and answer with `dissolved`; meanwhile the
-   * machine is silent.
+   * Our cluster is fresh and must yield to another with the same name. The driver wipes the local cluster and replies
+   * with a `dissolved` input. The state machine sends nothing in between.
    */
   | { type: 'dissolve'; clusterId: ClusterId; into: ClusterId; contact: Address }
-  /** Two clusters of one name: both stay as they are. Again once a minute. */
+  /** Another cluster has our name, and neither may dissolve. Repeated once a minute. */
   | { type: 'refused-cluster'; clusterId: ClusterId; address: Address }
 
 export type UnderlayEvent = SwimEvent | FormingEvent

@@ -1,6 +1,7 @@
 /**
- * How well we do ourselves: 0 is well. Missed acks, missed nacks, refutations and lag worsen it; each probe that is
- * answered betters it. All timeouts of probes are stretched by health + 1, so that a slow host blames itself first.
+ * Lifeguard's local health score, where 0 is healthy. Missed acks, missed nacks, refutations and event loop lag raise
+ * it, and each successful probe lowers it. Probe timeouts are multiplied by score + 1, so that a slow node does not
+ * suspect healthy ones.
  *
  * Source: Lifeguard, IV-A; memberlist, awareness.
  */
@@ -8,7 +9,7 @@ export class LocalHealth {
   #score = 0
   readonly #max: number
 
-  /** @param multiplierMax the largest stretch, >= 1 */
+  /** @param multiplierMax the largest timeout multiplier, at least 1 */
   constructor(multiplierMax: number) {
     this.#max = multiplierMax - 1
   }
@@ -17,7 +18,7 @@ export class LocalHealth {
     return this.#score
   }
 
-  /** Stretches a timeout. */
+  /** The factor to apply to probe timeouts. */
   get multiplier(): number {
     return this.#score + 1
   }

@@ -2,7 +2,10 @@ import type { HostId } from '../../../base/ids.ts'
 import type { Context } from './context.ts'
 import { type Address, type HostRecord, INCARNATION_MAX, type Metadata } from './member.ts'
 
-/** One question to a double, so that an old packet of an earlier life is not taken for one. */
+/**
+ * A ping to a process that may have our node id. Only a reply proves a duplicate, because the original packet may
+ * predate our restart.
+ */
 interface Challenge {
   seq: number
   address: Address
@@ -10,10 +13,10 @@ interface Challenge {
 }
 
 /**
- * Our own record, which nobody else changes. Whatever is wrongly said of us is answered by a higher incarnation.
+ * The local node's member record. Only this node changes it, and it refutes false reports by raising its incarnation.
  *
- * A record of our id with another life is the trace of an earlier life of ours, or it belongs to a running process with
- * a copy of our data folder. The first cannot answer a ping, the second does, and then the later life yields.
+ * A record with our id but another `life` comes either from before our restart or from a running process with a copy of
+ * our data directory. Only the second can answer a ping. In that case, the process that started later stops.
  */
 export class OwnRecord {
   record: HostRecord
@@ -37,8 +40,8 @@ export class OwnRecord {
   }
 
   /**
-   * An accusation, or a record of our id that is not ours. False where it is older than what we say now: then whoever
-   * said so is told.
+   * Refutes an accusation, or a foreign record with our id, by raising our incarnation above it. Returns false if our
+   * incarnation is already higher, in which case the sender only needs our current record.
    */
   refute(incarnation: number, by: HostId): boolean {
     if (incarnation < this.record.incarnation) return false
@@ -49,7 +52,7 @@ export class OwnRecord {
     return true
   }
 
-  /** Asks who is at an address that claims our id: at most once a second. */
+  /** Pings an address that claims our node id, at most once a second. */
   challenge(address: Address, now: number): void {
     if (address === this.record.address || now - this.#challengedAtMs < 1_000) return
     this.#challengedAtMs = now
@@ -58,7 +61,7 @@ export class OwnRecord {
     this.#context.outbox.send(address, { type: 'ping', seq, target: this.record.id })
   }
 
-  /** True where this ack proves a double: it answers what was asked within the last 5 s. */
+  /** True if this ack answers a challenge from the last 5 s, which proves that a duplicate is running. */
   proves(seq: number, now: number): boolean {
     return this.#challenge !== null && this.#challenge.seq === seq && now - this.#challenge.atMs < 5_000
   }

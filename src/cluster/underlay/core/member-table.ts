@@ -5,42 +5,45 @@ import type { Accusation } from './message.ts'
 import { Suspicion } from './suspicion.ts'
 import { retransmitLimit, suspicionRange } from './timeouts.ts'
 
-/** Another host, as we know it. */
+/** The local view of another node. */
 export interface Member {
   readonly id: HostId
   record: HostRecord
   state: HostState
-  /** Of the state; never below the record's. */
+  /** The incarnation that `state` refers to. Never lower than the record's incarnation. */
   incarnation: number
-  /** The host itself announced the state `dead`, at this incarnation. */
+  /** True if the node itself announced the state `dead` at this incarnation, which means a clean stop. */
   stopped: boolean
-  /** When the state began. */
+  /** When the member entered its current state. */
   sinceMs: number
-  /** Only while suspect. */
+  /** The suspicion timer. Null unless the state is `suspect`. */
   suspicion: Suspicion | null
-  /** When a dead host is asked again. */
+  /** When to ping a dead member again. */
   reprobeAtMs: number
-  /** When it was last told what is said of it, or visited: not more than once a second. */
+  /** When the member was last sent an accusation or its own record directly. Limits those messages to one a second. */
   nudgedAtMs: number
 }
 
 /**
- * All hosts but ourselves, and what news do to them. A host's own word (its record) and what is said of its state are
- * two registers, each of which only grows: by incarnation, and by {@link overrides}. So all tables become equal whatever
- * the order of news, and every change is passed on once more.
+ * The table of all other members, and the rules for applying updates to it. Each member has two monotonic registers:
+ * its record, ordered by incarnation, and its state, ordered by {@link overrides}. All tables therefore converge
+ * regardless of message order. Every change is gossiped on.
  *
- * Source: SWIM 4.2; memberlist, state.go. Unlike there, a suspicion that overtakes the record it speaks of does not
- * hide that record.
+ * Source: SWIM 4.2; memberlist, state.go. Unlike in memberlist, a suspicion that arrives before the record that it
+ * refers to does not suppress that record.
  */
 export class MemberTable {
   readonly suspects = new Set<Member>()
-  /** Dead and left. */
+  /** Members that are dead or have left. */
   readonly away = new Set<Member>()
-  /** Dead hosts that came back, not visited yet: they may know a part of the cluster that we lost. */
+  /**
+   * Members that came back from dead and have not been synchronized with yet. They may know nodes that we lost in a
+   * partition.
+   */
   readonly returned = new Set<Member>()
   readonly #members = new Map<HostId, Member>()
   readonly #context: Context
-  /** Changes whenever somebody is added or forgotten, so that the prober notices. */
+  /** Incremented whenever a member is added or removed, so that the prober can update its round. */
   version = 0
 
   constructor(context: Context) {
@@ -56,12 +59,12 @@ export class MemberTable {
     return this.#members.values()
   }
 
-  /** Who is alive or suspect, with ourselves. */
+  /** Number of alive or suspect nodes, including this one. */
   get hosts(): number {
     return this.#members.size - this.away.size + 1
   }
 
-  /** Random hosts that are alive or suspect. */
+  /** Picks up to `count` random members, by default from those that are alive or suspect. */
   pick(count: number, accept: (member: Member) => boolean = isHere): Member[] {
     const candidates: Member[] = []
     for (const member of this.#members.values()) if (accept(member)) candidates.push(member)
@@ -75,7 +78,7 @@ export class MemberTable {
     return false
   }
 
-  /** The host itself says that it is alive, under a record. True where that is news. */
+  /** Applies an `alive` message. Returns true if it changed the table. */
   alive(record: HostRecord, now: number): boolean {
     const member = this.#members.get(record.id)
     if (member === undefined) return this.#insert(record, now) !== null
@@ -98,7 +101,7 @@ export class MemberTable {
     return true
   }
 
-  /** Somebody suspects it. True where that is news: of a first accuser, or of one that confirms. */
+  /** Applies a `suspect` message. Returns true if it starts a suspicion or adds a needed confirmation. */
   suspect(id: HostId, incarnation: number, by: HostId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false
@@ -119,7 +122,10 @@ export class MemberTable {
     return true
   }
 
-  /** Somebody holds it for dead, or the host itself says that it pauses (`by` itself). */
+  /**
+   * Applies a `dead` message. If `by` is the member itself, it stopped cleanly. Returns true if the state or
+   * incarnation changed.
+   */
   dead(id: HostId, incarnation: number, by: HostId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false
@@ -151,7 +157,7 @@ export class MemberTable {
     return true
   }
 
-  /** A host that another one remembers as dead or left, and that we never saw. */
+  /** Adds a member that we never saw alive but that a peer's table lists as dead or left. */
   remember(record: HostRecord, state: 'dead' | 'left', incarnation: number, sinceMs: number, now: number): void {
     if (now - sinceMs >= this.#context.options.deadKeepMs) return
     const member = this.#add(record, now)
@@ -160,7 +166,7 @@ export class MemberTable {
     member.sinceMs = sinceMs
   }
 
-  /** Forgets who has been away for long. */
+  /** Removes members that have been dead or left for longer than `deadKeepMs`. */
   forget(now: number): void {
     for (const member of this.away) {
       if (now - member.sinceMs < this.#context.options.deadKeepMs) continue
@@ -168,7 +174,10 @@ export class MemberTable {
     }
   }
 
-  /** What is said of it, to tell it to the host itself. */
+  /**
+   * Builds the `suspect` or `dead` message to send to the member itself, so that it can refute it. Null in other
+   * states.
+   */
   accusation(member: Member, by: HostId): Accusation | null {
     if (member.state !== 'suspect' && member.state !== 'dead') return null
     return { type: member.state, id: member.id, incarnation: member.incarnation, by }
@@ -204,7 +213,7 @@ export class MemberTable {
     return member
   }
 
-  /** At the limit, who has been away for longest makes room. */
+  /** Makes space in a full table by removing the member that has been dead or left the longest. */
   #evict(): boolean {
     let oldest: Member | null = null
     for (const member of this.away) if (oldest === null || member.sinceMs < oldest.sinceMs) oldest = member
@@ -235,7 +244,7 @@ export class MemberTable {
       this.returned.delete(member)
     }
     const { deadProbeIntervalMs } = this.#context.options
-    // Not all of the cluster at once, and not those of a rack that came back together.
+    // Add jitter, so that the nodes do not all probe a dead member at the same moment.
     if (state === 'dead') member.reprobeAtMs = now + deadProbeIntervalMs * (0.5 + this.#context.random.float() / 2)
     this.#resized()
   }

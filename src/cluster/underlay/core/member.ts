@@ -1,17 +1,20 @@
 import { assert } from '../../../base/assert.ts'
 import type { Brand, HostId } from '../../../base/ids.ts'
 
-/** Where a host listens, UDP and TCP: `10.0.0.1:7946` or `[fd00::1]:7946`. Always an IP address, never a DNS name. */
+/** A node's gossip address for both UDP and TCP, such as `10.0.0.1:7946` or `[fd00::1]:7946`. Never a DNS name. */
 export type Address = Brand<'Address'>
-/** Random, chosen when a cluster forms: tells two clusters of one name apart. */
+/** A random id chosen when a cluster forms. It distinguishes clusters that have the same name. */
 export type ClusterId = Brand<'ClusterId'>
 
-/** What a host tells of itself: roles, zone, version, rpc address. At most {@link METADATA_BYTES_MAX} on the wire. */
+/**
+ * What a node advertises about itself: roles, zone, version and RPC address. At most {@link METADATA_BYTES_MAX} when
+ * encoded.
+ */
 export type Metadata = ReadonlyMap<string, string>
 
-/** As memberlist's MetaMaxSize: a record must always fit into a datagram. */
+/** Keeps a member record small enough for one datagram. Same value as memberlist's MetaMaxSize. */
 export const METADATA_BYTES_MAX = 512
-/** The wire's limit; the counter rises by 1 for each refutation or change, so it is never reached. */
+/** The highest incarnation on the wire. It is never reached, because each refutation or change adds only 1. */
 export const INCARNATION_MAX = 2 ** 47
 
 export type HostState = 'alive' | 'suspect' | 'dead' | 'left'
@@ -21,42 +24,48 @@ export function shownState({ state, stopped }: { state: HostState; stopped?: boo
   return state === 'dead' && stopped === true ? 'stopped' : state
 }
 
-/** What a host last said of itself. Only the host makes these, each with an incarnation of its own. */
+/** A node's description of itself. Only that node creates its records, each with a higher incarnation. */
 export interface HostRecord {
   readonly id: HostId
   readonly incarnation: number
-  /** See {@link lifeOf}: another one means that the process was restarted, or that two hosts have one id. */
+  /**
+   * Identifies the process; see {@link lifeOf}. A different value means that the node restarted or that two nodes share
+   * an id.
+   */
   readonly life: number
   readonly address: Address
   readonly metadata: Metadata
 }
 
-/** A host as others see it. */
+/** A member's record together with its state in the local view. */
 export interface HostView extends HostRecord {
   readonly state: HostState
-  /** Of the state: equal to the record's or, after a change that was not seen, above it. */
+  /** The incarnation that `state` refers to. Higher than the record's if we missed an update of the record. */
   readonly stateIncarnation: number
   /** Set if the state is `dead` because the host announced a clean stop, not because it failed. */
   readonly stopped?: true
 }
 
 /**
- * Names one life of a process, at most 2^53 - 1: the later life has the greater number wherever clocks are right, and
- * two copies of one data folder that start in the same millisecond still differ, mostly.
+ * Returns the number that identifies one process of a node (its `life`), at most 2^53 - 1. With correct clocks, a later
+ * start gives a higher number. The salt usually separates two copies of a data directory that start in the same
+ * millisecond.
  * @param startedMs wall clock at the start, ms since 1970
  * @param salt random, in [0, 4096)
  */
 export function lifeOf(startedMs: number, salt: number): number {
-  assert(salt >= 0 && salt < 4_096, 'The salt of a life must be below 4,096')
+  assert(salt >= 0 && salt < 4_096, 'The salt must be in [0, 4096)')
   return Math.min(Math.max(0, Math.floor(startedMs)), 2 ** 41 - 1) * 4_096 + Math.floor(salt)
 }
 
-/** At one incarnation the worse state wins, and only the host itself can go on: by a higher one. */
+/**
+ * Precedence of states at equal incarnation. Only the node itself can return to `alive`, by raising its incarnation.
+ */
 const RANK: Readonly<Record<HostState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 }
 
 /**
- * True where (incarnation, state) a overrides b. A total order, so that views become equal whatever the order in which
- * news arrives. Source: SWIM 4.2.
+ * True if state `a` supersedes state `b`. This is a total order, so views converge regardless of message order. Source:
+ * SWIM 4.2.
  */
 export function overrides(
   a: { incarnation: number; state: HostState },
@@ -66,7 +75,7 @@ export function overrides(
   return RANK[a.state] > RANK[b.state]
 }
 
-/** On the wire. */
+/** Returns the encoded size of the metadata. */
 export function metadataBytes(metadata: Metadata): number {
   let bytes = 0
   for (const [key, value] of metadata) bytes += 4 + Buffer.byteLength(key) + Buffer.byteLength(value)
@@ -80,8 +89,8 @@ export function sameMetadata(a: Metadata, b: Metadata): boolean {
 }
 
 /**
- * The text form that packets may carry: an IP address and a port, never a name, so that nobody can make us look one up.
- * The form of an IPv6 address is checked by its letters only.
+ * True if the text is an IP address and a port. Packets may not carry host names, so that a sender cannot trigger DNS
+ * lookups. IPv6 addresses are checked only for their character set and length.
  */
 export function isAddress(text: string): boolean {
   const match = /^(?:(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})|\[[0-9a-f.]{0,15}:[0-9a-f:.]{1,39}\]):(\d{1,5})$/i.exec(

@@ -1,7 +1,7 @@
 import type { HostId } from '../../../base/ids.ts'
 import type { Address, ClusterId, HostRecord, HostState } from './member.ts'
 
-/** What hosts say to each other, over UDP and TCP alike. */
+/** The messages of the membership protocol. They are the same over UDP and TCP. */
 export type Message =
   | Ping
   | PingRequest
@@ -18,11 +18,11 @@ export type Message =
 export interface Ping {
   type: 'ping'
   seq: number
-  /** Only this host answers; empty: whoever is there. */
+  /** Only the node with this id replies. If empty, any node does. */
   target: HostId | ''
 }
 
-/** Please ping the target for me. */
+/** Asks the receiver to ping `target` on the sender's behalf (SWIM's indirect probe). */
 export interface PingRequest {
   type: 'ping-req'
   seq: number
@@ -33,11 +33,14 @@ export interface PingRequest {
 export interface Ack {
   type: 'ack'
   seq: number
-  /** Who is alive: the target, also where a helper passes the ack on. */
+  /** The node that was pinged, even if an intermediary relays the ack. */
   id: HostId
 }
 
-/** From a helper: I am well, and the target did not answer me. */
+/**
+ * Sent by the intermediary of an indirect probe if the target did not reply. It shows that the intermediary is
+ * reachable.
+ */
 export interface Nack {
   type: 'nack'
   seq: number
@@ -52,18 +55,18 @@ export interface Accusation {
   type: 'suspect' | 'dead'
   id: HostId
   incarnation: number
-  /** Who says so. A host that says `dead` of itself pauses: it will be back. */
+  /** The accuser. A node that reports itself `dead` is stopping cleanly and is expected back. */
   by: HostId
 }
 
-/** Said by the host itself: it leaves for ever. */
+/** A node's announcement that it is leaving the cluster permanently. */
 export interface Left {
   type: 'left'
   id: HostId
   incarnation: number
 }
 
-/** Begins an exchange of views over TCP; the `state` messages follow, the sender's own among them. */
+/** Starts a full state exchange over TCP. It is followed by one `state` message per member, including the sender. */
 export interface PushPull {
   type: 'push-pull'
 }
@@ -73,48 +76,56 @@ export interface StateMessage {
   record: HostRecord
   state: HostState
   incarnation: number
-  /** How long the host has been in this state. */
+  /** How long the member has been in this state. */
   ageSeconds: number
 }
 
-/** How hosts without a cluster find one, and clusters of one name each other: see forming.ts. */
+/**
+ * Used by nodes without a cluster to find one, and by clusters with the same name to detect each other. See
+ * bootstrap.ts.
+ */
 export interface Hello {
   type: 'hello'
   address: Address
-  /** Rises with each hello of this life. */
+  /** Sequence number of the sender's hello rounds, counted from the start of its process. */
   seq: number
-  /** Last `seq` heard from the receiver; 0 = none. */
+  /** The last `seq` that the sender received from the receiver, or 0. */
   echo: number
-  /** Who should found, by what the sender sees; empty: nobody may. */
+  /** The node that the sender supports as founder. Empty if it sees no candidate. */
   supports: HostId | ''
-  /** `cluster.expect`; 0 = not set: the sender never founds. */
+  /** The sender's `cluster.expect`. 0 means unset, so the sender is not a candidate. */
   expect: number
-  /** Hosts without a cluster that the sender sees, with itself, and a digest of their ids. */
+  /** The number of nodes without a cluster that the sender sees, including itself. `digest` is a hash of their ids. */
   sees: number
   digest: number
-  /** Of the sender's cluster, ms since 1970; 0 = none. */
+  /** When the sender's cluster formed, in ms since 1970. 0 if it has none. */
   formedAtMs: number
-  /** The sender's cluster never had another member nor user data. */
+  /** True if the sender's cluster has never had a second member and holds no user data. */
   fresh: boolean
-  /** Please answer. */
+  /** True if the sender wants a hello in reply. */
   asks: boolean
-  /** Some other hosts without a cluster; at most {@link KNOWN_MAX}. */
+  /** Addresses of up to {@link KNOWN_MAX} other nodes without a cluster. */
   known: readonly Address[]
 }
 
-/** For the layer above: the overlay's digests and deltas. */
+/** Opaque bytes for the overlay, which uses them for digests and deltas. */
 export interface Payload {
   type: 'payload'
   bytes: Uint8Array
 }
 
 export const KNOWN_MAX = 16
-/** Messages, and payloads in them: their length is 16 bits. A larger one is our mistake, and asserted. */
+/**
+ * Maximum size of a message body, including a payload, because the length field has 16 bits. Exceeding it fails an
+ * assertion.
+ */
 export const MESSAGE_BYTES_MAX = 65_535
-/** Up to here a payload travels in one datagram, whatever the names' lengths; above, in a TCP connection of its own. */
+/**
+ * Largest payload that always fits into one datagram. A payload that does not fit is sent over its own TCP connection.
+ */
 export const PAYLOAD_DATAGRAM_BYTES = 1_150
 
-/** On every packet. */
+/** The header of every packet. */
 export interface Header {
   clusterName: string
   /** Empty while the sender has no cluster. */
@@ -125,6 +136,6 @@ export interface Header {
 
 export interface Packet extends Header {
   messages: Message[]
-  /** Messages of types that a later version has: skipped. */
+  /** Number of messages skipped because their type is unknown to this version. */
   unknown: number
 }

@@ -1,49 +1,49 @@
 import { assert } from '../../../base/assert.ts'
 
 /**
- * The numbers of the protocol, as memberlist's LAN profile has them except where said. All times in milliseconds.
+ * Protocol parameters. The defaults are based on memberlist's LAN profile. All times are in milliseconds.
  *
  * Source: Das, Gupta, Motivala, "SWIM", DSN 2002; Dadgar et al., "Lifeguard", arXiv:1707.00788.
  */
 export interface SwimOptions {
-  /** Every so often one host is probed, each once a round. The local health stretches it. */
+  /** Interval between probes. Each probe targets one member. Scaled by the local health multiplier. */
   probeIntervalMs: number
-  /** A ping not answered by then is repeated through others and over TCP. Stretched as well. */
+  /** Time to wait for a direct ack before probing indirectly and over TCP. Scaled by the local health multiplier. */
   probeTimeoutMs: number
-  /** How many others are asked to ping for us. */
+  /** Number of members that are asked to probe indirectly. */
   indirectProbes: number
-  /** See suspicionRange() in formulas.ts. */
+  /** Scales the shortest suspicion timeout. See suspicionRange() in timeouts.ts. */
   suspicionMultiplier: number
-  /** The longest suspicion, without any confirmation, as a multiple of the shortest. */
+  /** The suspicion timeout without confirmations, as a multiple of the shortest timeout. */
   suspicionMaxMultiplier: number
-  /** Local health runs from 0 to this less 1; timeouts are stretched by health + 1, so by this at most. */
+  /** Upper limit of the local health multiplier. The health score ranges from 0 to this minus 1. */
   healthMultiplierMax: number
   gossipIntervalMs: number
-  /** How many hosts hear the gossip of each interval. */
+  /** Number of members that receive gossip in each interval (the fan-out). */
   gossipHosts: number
-  /** See retransmitLimit() in formulas.ts. */
+  /** Scales how often an update is retransmitted. See retransmitLimit() in timeouts.ts. */
   retransmitMultiplier: number
-  /** The dead still hear gossip for so long, to learn of it and to refute. */
+  /** How long dead members keep receiving gossip, so that they can learn of their state and refute it. */
   gossipToDeadMs: number
-  /** Full exchange of views with one host; see pushPullIntervalMs() in formulas.ts for larger clusters. */
+  /** Interval between full state exchanges. See pushPullIntervalMs() in timeouts.ts for larger clusters. */
   pushPullIntervalMs: number
-  /** Each dead host, and each seed that is no member, is asked every so often whether it is back. */
+  /** Interval between pings to each dead member, and to each seed that is not a live member. */
   deadProbeIntervalMs: number
-  /** Seeds and remembered peers are asked so often by who sees nobody. */
+  /** Interval between pings to seeds and remembered peers while no other member is alive. */
   aloneProbeIntervalMs: number
-  /** A dead host is forgotten after this: 24 h. */
+  /** How long dead and left members stay in the table. */
   deadKeepMs: number
-  /** A leaving host keeps telling so for this long, then is silent. */
+  /** How long a stopping node gossips its departure. */
   leaveMs: number
-  /** The longest an exchange over TCP may take. */
+  /** Time limit for a TCP exchange. */
   exchangeTimeoutMs: number
-  /** A step that comes later than announced by more than this was a stall of our own: nobody is blamed for it. */
+  /** A step that runs later than this counts as a local stall, and the delay is not held against other members. */
   stallToleranceMs: number
-  /** Local health is worsened by 1 for so much of measured lag. */
+  /** Each multiple of this much event loop lag raises the local health score by 1. */
   lagPerHealthMs: number
-  /** Of one datagram, before encryption: the host subtracts what that adds from 1,400. */
+  /** Maximum datagram size before encryption. The driver sets it to 1,400 minus the encryption overhead. */
   packetBytesMax: number
-  /** Records of hosts, dead ones too; one more is refused and counted. */
+  /** Maximum number of members, including dead ones. Further members are refused and counted. */
   hostsMax: number
 }
 
@@ -75,6 +75,6 @@ export function checkSwimOptions(options: SwimOptions): void {
   assert(options.suspicionMultiplier >= 1, 'The suspicion multiplier must be at least 1')
   assert(options.suspicionMaxMultiplier >= 1, 'The longest suspicion must not be below the shortest')
   assert(options.healthMultiplierMax >= 1, 'The health multiplier must be at least 1')
-  assert(options.packetBytesMax >= 1_200, 'A datagram must hold the largest record: 1,200 bytes at least')
-  assert(options.hostsMax >= 1, 'There must be room for one host')
+  assert(options.packetBytesMax >= 1_200, 'A datagram must be at least 1,200 bytes to hold the largest record')
+  assert(options.hostsMax >= 1, 'hostsMax must be at least 1')
 }

@@ -5,13 +5,13 @@ import type { Address } from './member.ts'
 import type { Message } from './message.ts'
 import { encodeMessage, joinPacket } from './wire.ts'
 
-/** What waits for the host to be sent and told. Every datagram is filled up with gossip. */
+/** Collects outgoing packets and events for the driver. Spare space in each datagram is filled with gossip. */
 export class Outbox {
   datagrams: Datagram[] = []
   exchanges: Exchange[] = []
   answers: Answer[] = []
   events: SwimEvent[] = []
-  /** How often one rumour is told: follows the number of hosts. */
+  /** How many times each update is gossiped. Depends on the cluster size. */
   retransmits = 0
   readonly #header: Uint8Array
   readonly #bytesMax: number
@@ -25,33 +25,33 @@ export class Outbox {
     this.#counters = counters
   }
 
-  /** True where a datagram can hold it. */
+  /** True if the message fits into one datagram. */
   fits(message: Uint8Array): boolean {
     return this.#header.length + message.length <= this.#bytesMax
   }
 
-  /** As one datagram, or several where one does not hold them all. */
+  /** Sends the messages in as few datagrams as possible. */
   send(to: Address, ...messages: (Message | Uint8Array)[]): void {
     let packed: Uint8Array[] = []
-    let room = this.#bytesMax - this.#header.length
+    let freeBytes = this.#bytesMax - this.#header.length
     for (const message of messages) {
       const bytes = message instanceof Uint8Array ? message : encodeMessage(message)
-      if (bytes.length > room && packed.length > 0) {
+      if (bytes.length > freeBytes && packed.length > 0) {
         this.#push(to, packed)
         packed = []
-        room = this.#bytesMax - this.#header.length
+        freeBytes = this.#bytesMax - this.#header.length
       }
       packed.push(bytes)
-      room -= bytes.length
+      freeBytes -= bytes.length
     }
-    for (const rumour of this.#gossip.take(room, this.retransmits)) {
-      // What is said anyway is not said twice.
+    for (const rumour of this.#gossip.take(freeBytes, this.retransmits)) {
+      // Skip gossip that duplicates one of the messages.
       if (!packed.some((message) => equalBytes(message, rumour))) packed.push(rumour)
     }
     if (packed.length > 0) this.#push(to, packed)
   }
 
-  /** Nothing but gossip; false where there is none. */
+  /** Sends a datagram that holds only gossip. Returns false if there is none to send. */
   sendGossip(to: Address): boolean {
     const packed = this.#gossip.take(this.#bytesMax - this.#header.length, this.retransmits)
     if (packed.length === 0) return false
@@ -59,9 +59,9 @@ export class Outbox {
     return true
   }
 
-  /** Opens an exchange over TCP, and gives its number. */
+  /** Starts a TCP exchange and returns its id. */
   exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
-    // Never twice, also where this machine followed another one of the same host.
+    // The counters outlive this SWIM instance, so ids stay unique after the node joins another cluster.
     const exchange = ++this.#counters.exchangesOpened
     const bytes = this.#frame(messages)
     this.exchanges.push({ exchange, to, bytes, answered, timeoutMs })

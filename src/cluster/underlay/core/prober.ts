@@ -5,24 +5,24 @@ import type { Address } from './member.ts'
 import { isHere, type Member, type MemberTable } from './member-table.ts'
 import type { PingRequest } from './message.ts'
 
-/** The probe under way. */
+/** The probe in flight. */
 interface Probe {
   target: Member
   seq: number
-  /** What it may be accused of: a later incarnation refuted this probe. */
+  /** The target's incarnation when the probe began. A higher incarnation cancels the probe. */
   incarnation: number
   startMs: number
-  /** Then others are asked. */
+  /** When to start indirect probes if no ack has arrived. */
   directUntilMs: number
   deadlineMs: number
   indirect: boolean
   nacksExpected: number
   nacks: number
-  /** The ping over TCP; 0 = none yet. */
+  /** Id of the TCP fallback ping, or 0 if none has been sent. */
   exchange: number
 }
 
-/** A ping on behalf of somebody else. */
+/** A ping sent on behalf of another member (an indirect probe). */
 interface Relay {
   target: HostId
   to: Address
@@ -33,20 +33,23 @@ interface Relay {
 }
 
 const RELAYS_MAX = 256
-/** A helper gives up at this share of the probe timeout, so that its nack arrives before the probe ends. Lifeguard, IV-A. */
+/**
+ * Fraction of the probe timeout after which an intermediary sends its nack, so that it arrives before the probe ends.
+ * Lifeguard, IV-A.
+ */
 const NACK_SHARE = 0.8
-/** About so many hosts ask for themselves when they hear of a suspicion that lacks confirmations. */
+/** Expected number of members that probe a suspect themselves when its suspicion needs confirmations. */
 const CONFIRMERS = 8
 
 /**
- * Asks one host after the other whether it is alive: each once in a round, rounds in random order, so that a dead host
- * is found within a bounded time (SWIM 4.3). A host in doubt comes first.
+ * SWIM's failure detector. It probes each member once per round, in random order, which bounds the time to detect a
+ * failure (SWIM 4.3). Members that other layers or peers report as unreachable are probed first.
  */
 export class Prober {
   readonly #context: Context
   readonly #table: MemberTable
   readonly #own: OwnRecord
-  readonly #doubted = new Set<HostId>()
+  readonly #priorityTargets = new Set<HostId>()
   readonly #relays = new Map<number, Relay>()
   #round: Member[] = []
   #position = 0
@@ -77,13 +80,13 @@ export class Prober {
     if (this.#probe === null && now >= this.#nextMs) this.#begin(now)
   }
 
-  /** This host comes next. */
+  /** Schedules a member to be probed next. */
   doubt(id: HostId): void {
     const member = this.#table.get(id)
-    if (member !== undefined && isHere(member) && this.#probe?.target !== member) this.#doubted.add(id)
+    if (member !== undefined && isHere(member) && this.#probe?.target !== member) this.#priorityTargets.add(id)
   }
 
-  /** Somebody suspects this host and needs confirmation: some ask for themselves. */
+  /** Probes a suspect next, with a probability that makes about CONFIRMERS members of the cluster do so. */
   askOurselves(id: HostId): void {
     if (this.#context.random.float() * this.#table.hosts < CONFIRMERS) this.doubt(id)
   }
@@ -101,7 +104,7 @@ export class Prober {
     if (this.#probe !== null && this.#probe.seq === seq && this.#probe.indirect) this.#probe.nacks++
   }
 
-  /** True where this exchange was the probe's. */
+  /** Handles the result of a TCP exchange. Returns false if the exchange was not this probe's fallback ping. */
   onExchanged(exchange: number, ack: { seq: number; id: HostId } | null, now: number): boolean {
     const probe = this.#probe
     if (probe === null || probe.exchange !== exchange) return false
@@ -112,7 +115,7 @@ export class Prober {
     return true
   }
 
-  /** Pings for somebody else. */
+  /** Handles a `ping-req` by pinging the target on the sender's behalf. */
   relay(request: PingRequest, from: Address, now: number): void {
     if (this.#relays.size >= RELAYS_MAX) {
       this.#context.counters.relaysRefused++
@@ -126,13 +129,13 @@ export class Prober {
       seq: request.seq,
       nackAtMs: now + probeTimeoutMs * NACK_SHARE,
       nacked: false,
-      // A late ack still helps who stretches its timeouts.
+      // Keep the relay after the nack, because a requester with scaled timeouts can still use a late ack.
       endMs: now + probeIntervalMs * 2,
     })
     this.#context.outbox.send(request.address, { type: 'ping', seq, target: request.target })
   }
 
-  /** We stood still: what is under way gets the time that we did not have. */
+  /** Extends all probe deadlines after a local stall. */
   shift(ms: number): void {
     this.#nextMs += ms
     if (this.#probe === null) return
@@ -142,16 +145,16 @@ export class Prober {
   }
 
   #advance(probe: Probe, now: number): void {
-    // Settled by others meanwhile.
+    // Cancel the probe if gossip has reported the target dead, left, or alive at a higher incarnation.
     if (!isHere(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
-    else if (!probe.indirect && now >= probe.directUntilMs) this.#askOthers(probe, now)
+    else if (!probe.indirect && now >= probe.directUntilMs) this.#probeIndirectly(probe, now)
     else if (probe.indirect && now >= probe.deadlineMs) this.#fail(probe, now)
   }
 
   #begin(now: number): void {
     const { options, health, random } = this.#context
-    const stretch = health.multiplier
-    this.#nextMs = now + options.probeIntervalMs * stretch
+    const multiplier = health.multiplier
+    this.#nextMs = now + options.probeIntervalMs * multiplier
     const target = this.#nextTarget()
     if (target === null) {
       this.#nextMs = now + options.probeIntervalMs * (0.5 + random.float() / 2)
@@ -163,7 +166,7 @@ export class Prober {
       seq,
       incarnation: target.incarnation,
       startMs: now,
-      directUntilMs: now + options.probeTimeoutMs * stretch,
+      directUntilMs: now + options.probeTimeoutMs * multiplier,
       deadlineMs: this.#nextMs,
       indirect: false,
       nacksExpected: 0,
@@ -172,13 +175,14 @@ export class Prober {
     }
     this.#context.counters.probes++
     const ping = { type: 'ping', seq, target: target.id } as const
-    // A suspect hears it from us, whatever became of the gossip: Lifeguard, IV-C ("buddy system").
+    // Include the suspicion, so that the suspect can refute it even if it missed the gossip. Lifeguard, IV-C ("buddy
+    // system").
     const accusation = this.#table.accusation(target, this.#own.id)
     if (accusation === null) this.#context.outbox.send(target.record.address, ping)
     else this.#context.outbox.send(target.record.address, ping, accusation)
   }
 
-  #askOthers(probe: Probe, now: number): void {
+  #probeIndirectly(probe: Probe, now: number): void {
     const { options, outbox, counters } = this.#context
     probe.indirect = true
     const { id, record } = probe.target
@@ -201,7 +205,7 @@ export class Prober {
     this.#probe = null
     const { counters, health } = this.#context
     counters.probesFailed++
-    // Helpers that did not even answer, or nobody to ask: it may be us. Lifeguard, IV-A.
+    // Missing nacks, or having no intermediaries, suggest that the problem is local. Lifeguard, IV-A.
     const missed = probe.nacksExpected - Math.min(probe.nacks, probe.nacksExpected)
     counters.nacksMissed += missed
     health.add(probe.nacksExpected === 0 ? 1 : missed)
@@ -209,8 +213,8 @@ export class Prober {
   }
 
   #nextTarget(): Member | null {
-    for (const id of this.#doubted) {
-      this.#doubted.delete(id)
+    for (const id of this.#priorityTargets) {
+      this.#priorityTargets.delete(id)
       const member = this.#table.get(id)
       if (member !== undefined && isHere(member)) return member
     }
@@ -224,7 +228,7 @@ export class Prober {
     return this.#round[this.#position++] ?? null
   }
 
-  /** Newcomers get a random place in what is left of the round. */
+  /** Inserts new members at random positions in the rest of the current round. */
   #admit(): void {
     this.#version = this.#table.version
     const left = this.#round.slice(this.#position).filter((member) => this.#table.get(member.id) === member)
@@ -252,7 +256,7 @@ export class Prober {
     }
   }
 
-  /** From 1 on: 0 is for pings whose ack nobody waits for. */
+  /** Sequence numbers start at 1. 0 marks pings whose ack is not awaited. */
   #nextSeq(): number {
     this.#seq = (this.#seq % (2 ** 32 - 1)) + 1
     return this.#seq

@@ -1,7 +1,7 @@
 import type { HostId } from '../../../base/ids.ts'
 import { remainingSuspicionMs, type SuspicionRange } from './timeouts.ts'
 
-/** The time that one suspect has left, shortened by each further host that accuses it. */
+/** The timer of one suspicion. Each independent accuser shortens it. */
 export class Suspicion {
   readonly #range: SuspicionRange
   readonly #accusers: Set<HostId>
@@ -17,19 +17,19 @@ export class Suspicion {
     return this.#startMs + remainingSuspicionMs(this.#accusers.size - 1, 0, this.#range)
   }
 
-  /** No further confirmation would shorten it. */
+  /** True if further confirmations would not shorten the timeout. */
   get confirmed(): boolean {
     return this.#accusers.size > this.#range.confirmations
   }
 
-  /** True where this is news: an accuser more, and one more is needed. */
+  /** Records an accuser. Returns true if it is new and the suspicion still needed a confirmation. */
   confirm(by: HostId): boolean {
     if (this.confirmed || this.#accusers.has(by)) return false
     this.#accusers.add(by)
     return true
   }
 
-  /** Our own stall is no time that the suspect had. */
+  /** Extends the timeout after a local stall, during which a refutation could not be received. */
   shift(ms: number): void {
     this.#startMs += ms
   }

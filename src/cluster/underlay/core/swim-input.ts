@@ -2,16 +2,19 @@ import type { Command } from './effects.ts'
 import type { Address } from './member.ts'
 import type { Packet } from './message.ts'
 
-/** All that can happen to a host's view of its cluster. */
+/** The inputs of the SWIM state machine. */
 export type SwimInput =
   | Command
-  /** A datagram of our cluster. */
+  /** A datagram from our cluster. */
   | { type: 'packet'; from: Address; packet: Packet }
-  /** A frame that came over TCP; answered in `answers` under the same number. */
+  /** A TCP request. The response appears in `answers` with the same `request` number. */
   | { type: 'request'; request: number; packet: Packet }
-  /** How an exchange ended; null: it failed. */
+  /** The response to a TCP exchange, or null if it failed. */
   | { type: 'exchanged'; exchange: number; packet: Packet | null }
-  /** Where others may be: seeds are asked whenever they are no members, peers only by who sees nobody. */
+  /**
+   * Addresses to contact. Seeds are pinged whenever they are not live members, and peers only while no other member is
+   * alive.
+   */
   | { type: 'contacts'; seeds: readonly Address[]; peers: readonly Address[] }
-  /** Exchange views with whoever is there, now. */
+  /** Starts a full state exchange (push/pull) with this address. */
   | { type: 'visit'; address: Address }

@@ -26,21 +26,23 @@ export interface SwimSetup {
 
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
-/** A host is nudged, an address visited, at most so often. */
+/** Minimum interval between direct notifications to one member, and between on-demand push/pulls with one address. */
 const NUDGE_MS = 1_000
 const HEAL_MS = 2_000
-/** One exchange at a time with an address; after so long it may have been begun while the way was cut. */
-const PATIENCE_MS = 2_000
-const VISITS_MAX = 256
+/**
+ * A pending push/pull blocks another to the same address for this long. An older one may be stuck because it began
+ * during a partition.
+ */
+const PUSH_PULL_RETRY_MS = 2_000
+const PUSH_PULL_HISTORY_MAX = 256
 
 /**
- * Membership by SWIM with the Lifeguard extensions, as a pure machine: who is there, who is suspected, who is gone.
+ * The SWIM membership protocol with the Lifeguard extensions, as a pure state machine.
  *
- * It reads no clock, opens no socket and draws no randomness of its own: the same inputs at the same times give the same
- * outputs. `step` applies one input; effects wait in the {@link Outbox} given by `outbox`; `deadlineMs()` tells when the
- * next tick is due.
+ * It does no I/O and gets time and randomness as arguments, so the same inputs give the same outputs. `step` applies
+ * one input, effects collect in the {@link Outbox}, and `deadlineMs()` returns when the next tick is due.
  *
- * Gossip is a hint: nothing that must be true may rest on it.
+ * Membership is only a hint. No safety property may depend on it.
  *
  * Source: Das, Gupta, Motivala, "SWIM", DSN 2002; Dadgar et al., "Lifeguard", arXiv:1707.00788; memberlist.
  */
@@ -50,10 +52,10 @@ export class Swim {
   readonly #context: Context
   readonly #table: MemberTable
   readonly #prober: Prober
-  /** Full exchanges under way, by number: where to, and since when. */
-  readonly #visits = new Map<number, { address: Address; sinceMs: number }>()
-  /** When an address was last visited; bounded, oldest first. */
-  readonly #visitedAtMs = new Map<Address, number>()
+  /** Push/pulls in flight, by exchange id. */
+  readonly #pushPulls = new Map<number, { address: Address; sinceMs: number }>()
+  /** Time of the last on-demand push/pull per address, oldest first. Bounded in size. */
+  readonly #pushPulledAtMs = new Map<Address, number>()
   #seeds: readonly Address[] = []
   #peers: readonly Address[] = []
   #gossipAtMs: number
@@ -64,8 +66,8 @@ export class Swim {
   #departAtMs = Number.POSITIVE_INFINITY
   #leaving: 'no' | 'pausing' | 'leaving' = 'no'
   #silent = false
-  #announcedMs = Number.POSITIVE_INFINITY
-  #forgivenAtMs = Number.NEGATIVE_INFINITY
+  #expectedStepMs = Number.POSITIVE_INFINITY
+  #lastStallAtMs = Number.NEGATIVE_INFINITY
 
   constructor(setup: SwimSetup, now: number) {
     const { options, random, counters, clusterName, clusterId, self } = setup
@@ -81,25 +83,25 @@ export class Swim {
     this.#pushPullAtMs = now + random.float() * options.pushPullIntervalMs
     this.#contactAtMs = now
     this.#forgetAtMs = now + 60_000
-    this.#announcedMs = this.deadlineMs()
+    this.#expectedStepMs = this.deadlineMs()
   }
 
-  /** The others, as we see them. */
+  /** Returns the local view of all other members. */
   members(): HostView[] {
     return [...this.#table.all()].map(viewOf)
   }
 
-  /** Undefined: never heard of. To be read only. */
+  /** Returns the table entry of a member, or undefined if it is unknown. Callers must not modify it. */
   find(id: HostId): Readonly<Member> | undefined {
     return this.#table.get(id)
   }
 
-  /** Nobody else is alive or suspect. */
+  /** True if no other member is alive or suspect. */
   get alone(): boolean {
     return this.#table.hosts === 1
   }
 
-  /** 0 is well; timeouts are stretched by this and 1. */
+  /** The local health score, where 0 is healthy. Probe timeouts are multiplied by score + 1. */
   get healthScore(): number {
     return this.#context.health.score
   }
@@ -108,12 +110,12 @@ export class Swim {
     return this.#context.gossip.size
   }
 
-  /** Refused or departed: it says and hears nothing any more. */
+  /** True after this node has left or was refused as a duplicate. It then ignores all input. */
   get silent(): boolean {
     return this.#silent
   }
 
-  /** When the next tick is due; Infinity: never. */
+  /** Returns when the next tick is due, or Infinity if none is needed. */
   deadlineMs(): number {
     if (this.#silent) return Number.POSITIVE_INFINITY
     let deadline = Math.min(this.#pushPullAtMs, this.#contactAtMs, this.#forgetAtMs, this.#departAtMs)
@@ -126,7 +128,7 @@ export class Swim {
 
   step(input: SwimInput, now: number): void {
     if (this.#silent) return
-    this.#forgive(now)
+    this.#compensateStall(now)
     switch (input.type) {
       case 'tick':
         break
@@ -134,7 +136,7 @@ export class Swim {
         this.#receive(input.packet, input.from, now)
         break
       case 'request':
-        this.#answer(input.request, input.packet, now)
+        this.#onRequest(input.request, input.packet, now)
         break
       case 'exchanged':
         this.#exchanged(input.exchange, input.packet, now)
@@ -145,11 +147,11 @@ export class Swim {
         if (this.alone) this.#contactAtMs = now
         break
       case 'visit':
-        this.#visit(input.address, now)
+        this.#pushPullThrottled(input.address, now)
         break
       case 'lag':
-        // Not twice for one stall.
-        if (this.#forgivenAtMs < now - input.lagMs)
+        // Skip lag that was already counted as a late step.
+        if (this.#lastStallAtMs < now - input.lagMs)
           this.#context.health.add(lagPenalty(input.lagMs, this.#context.options))
         break
       case 'update':
@@ -165,21 +167,21 @@ export class Swim {
         this.#leave(input.forever, now)
     }
     this.#tick(now)
-    this.#announcedMs = this.deadlineMs()
+    this.#expectedStepMs = this.deadlineMs()
   }
 
   /**
-   * A step that comes late shows that our own process stood still. Answers may wait in its socket, so that time, and a
-   * probe timeout more, is given back to everybody who owes us one.
+   * Detects a local stall from a step that runs later than its deadline. Replies may be waiting in the socket buffer,
+   * so all probe and suspicion deadlines are extended by the delay plus up to one probe timeout.
    */
-  #forgive(now: number): void {
+  #compensateStall(now: number): void {
     const { options, counters, health } = this.#context
-    const lateMs = now - this.#announcedMs
+    const lateMs = now - this.#expectedStepMs
     if (lateMs <= options.stallToleranceMs) return
     const graceMs = lateMs + Math.min(lateMs, options.probeTimeoutMs)
     this.#prober.shift(graceMs)
     for (const member of this.#table.suspects) member.suspicion!.shift(graceMs)
-    this.#forgivenAtMs = now
+    this.#lastStallAtMs = now
     counters.stalls++
     counters.stallMs += lateMs
     health.add(lagPenalty(lateMs, options))
@@ -198,14 +200,14 @@ export class Swim {
     if (now >= this.#pushPullAtMs) {
       this.#pushPullAtMs = now + pushPullIntervalMs(this.#table.hosts, options) * (0.9 + random.float() / 5)
       const [member] = this.#table.pick(1, (candidate) => candidate.state === 'alive')
-      if (member !== undefined) this.#open(member.record.address, now)
+      if (member !== undefined) this.#startPushPull(member.record.address, now)
     }
     if (now >= this.#contactAtMs) this.#contact(now)
     if (now >= this.#forgetAtMs) {
       this.#forgetAtMs = now + 60_000
       this.#table.forget(now)
     }
-    if (this.#table.returned.size > 0 && now >= this.#healAtMs) this.#heal(now)
+    if (this.#table.returned.size > 0 && now >= this.#healAtMs) this.#syncWithReturned(now)
     if (now >= this.#gossipAtMs) this.#gossip(now)
   }
 
@@ -213,31 +215,34 @@ export class Swim {
     const { options, gossip } = this.#context
     this.#gossipAtMs = now + options.gossipIntervalMs
     if (gossip.empty) return
-    const hears = (member: Member) =>
+    const receivesGossip = (member: Member) =>
       isHere(member) || (member.state === 'dead' && now - member.sinceMs < options.gossipToDeadMs)
-    for (const member of this.#table.pick(options.gossipHosts, hears)) {
+    for (const member of this.#table.pick(options.gossipHosts, receivesGossip)) {
       if (!this.outbox.sendGossip(member.record.address)) return
     }
   }
 
-  /** Asks a dead host whether it is back; it hears that it is held for dead, and refutes. */
+  /** Pings a dead member and includes the `dead` message, which it refutes if it is running. */
   #reprobe(member: Member, now: number): void {
     member.reprobeAtMs =
       member.state === 'dead' ? now + this.#context.options.deadProbeIntervalMs : Number.POSITIVE_INFINITY
-    // Another host has the address now: it would be asked in vain.
+    // Skip the ping if a live member now uses the same address.
     if (member.state !== 'dead' || this.#table.isAddressOfLive(member.record.address)) return
     if (this.#leaving === 'no')
-      this.#tell(member, member.record.address, this.#table.accusation(member, this.own.id), now)
+      this.#sendAccusation(member, member.record.address, this.#table.accusation(member, this.own.id), now)
   }
 
-  /** Tells a host what is said of it. Its ack is not waited for: it answers with a higher incarnation. */
-  #tell(member: Member, address: Address, accusation: Accusation | null, now: number): void {
+  /**
+   * Sends a member the accusation against it. The ack is ignored: the useful reply is an `alive` message with a higher
+   * incarnation.
+   */
+  #sendAccusation(member: Member, address: Address, accusation: Accusation | null, now: number): void {
     if (accusation === null || now - member.nudgedAtMs < NUDGE_MS) return
     member.nudgedAtMs = now
     this.outbox.send(address, { type: 'ping', seq: 0, target: member.id }, accusation)
   }
 
-  /** Asks where others may be; whoever answers and is unknown is visited. */
+  /** Pings the seeds and remembered peers. A reply from an unknown node starts a push/pull with it. */
   #contact(now: number): void {
     const { options } = this.#context
     this.#contactAtMs = now + (this.alone ? options.aloneProbeIntervalMs : options.deadProbeIntervalMs)
@@ -249,34 +254,39 @@ export class Swim {
     }
   }
 
-  /** Who comes back may know a part of the cluster that we lost, and lost us as well. */
-  #heal(now: number): void {
+  /**
+   * Starts a push/pull with a member that came back from dead. After a partition, it may know other members that we
+   * lost.
+   */
+  #syncWithReturned(now: number): void {
     this.#healAtMs = now + HEAL_MS
     const [member] = choose([...this.#table.returned], 1, this.#context.random)
     this.#table.returned.clear()
-    this.#visit(member!.record.address, now)
+    this.#pushPullThrottled(member!.record.address, now)
   }
 
-  #visit(address: Address, now: number): void {
-    if (now - (this.#visitedAtMs.get(address) ?? Number.NEGATIVE_INFINITY) < NUDGE_MS) return
-    this.#visitedAtMs.delete(address)
-    this.#visitedAtMs.set(address, now)
-    if (this.#visitedAtMs.size > VISITS_MAX) this.#visitedAtMs.delete(this.#visitedAtMs.keys().next().value!)
-    this.#open(address, now)
+  #pushPullThrottled(address: Address, now: number): void {
+    if (now - (this.#pushPulledAtMs.get(address) ?? Number.NEGATIVE_INFINITY) < NUDGE_MS) return
+    this.#pushPulledAtMs.delete(address)
+    this.#pushPulledAtMs.set(address, now)
+    if (this.#pushPulledAtMs.size > PUSH_PULL_HISTORY_MAX)
+      this.#pushPulledAtMs.delete(this.#pushPulledAtMs.keys().next().value!)
+    this.#startPushPull(address, now)
   }
 
-  #open(address: Address, now: number): void {
+  #startPushPull(address: Address, now: number): void {
     if (this.#leaving !== 'no' || address === this.own.record.address) return
-    if ([...this.#visits.values()].some((it) => it.address === address && now - it.sinceMs < PATIENCE_MS)) return
-    if (this.#visits.size >= EXCHANGES_MAX) {
+    if ([...this.#pushPulls.values()].some((it) => it.address === address && now - it.sinceMs < PUSH_PULL_RETRY_MS))
+      return
+    if (this.#pushPulls.size >= EXCHANGES_MAX) {
       this.#context.counters.exchangesRefused++
       return
     }
     const exchange = this.outbox.exchange(address, this.#context.options.exchangeTimeoutMs, this.#view(now))
-    this.#visits.set(exchange, { address, sinceMs: now })
+    this.#pushPulls.set(exchange, { address, sinceMs: now })
   }
 
-  /** All that we know, for an exchange: ourselves first. */
+  /** Returns the whole member table as push/pull messages, starting with this node. */
   #view(now: number): Message[] {
     const { record } = this.own
     const messages: Message[] = [
@@ -297,15 +307,15 @@ export class Swim {
     if (packet === null) this.#context.counters.exchangesFailed++
     const ack = packet?.messages.find((message) => message.type === 'ack') ?? null
     if (this.#prober.onExchanged(exchange, ack, now)) return
-    if (!this.#visits.delete(exchange) || packet === null) return
+    if (!this.#pushPulls.delete(exchange) || packet === null) return
     if (packet.sender === this.own.id) return this.#duplicate(packet, null, now)
     this.#apply(packet, null, now)
   }
 
-  #answer(request: number, packet: Packet, now: number): void {
+  #onRequest(request: number, packet: Packet, now: number): void {
     if (packet.sender === this.own.id) return this.outbox.answer(request, [])
     const replies: Message[] = []
-    // The view as it was before: what came in is known to the other side.
+    // Capture the table before merging the request, because the sender already knows what it sent.
     if (packet.messages.some((message) => message.type === 'push-pull')) replies.push(...this.#view(now))
     replies.push(...this.#apply(packet, null, now))
     if (replies.length > 0) this.#context.counters.exchangesAnswered++
@@ -318,23 +328,24 @@ export class Swim {
     if (replies.length > 0) this.outbox.send(from, ...replies)
     if (this.#leaving !== 'no') return
     const sender = this.#table.get(packet.sender)
-    // It lives, whatever we believed, and from here is the way to it.
-    if (sender === undefined) this.#visit(from, now)
-    else if (packet.life !== sender.record.life) this.#tellLife(sender, from, now)
-    else if (sender.state !== 'alive') this.#tell(sender, from, this.#table.accusation(sender, this.own.id), now)
+    // The sender is evidently alive and reachable at `from`. Correct our view if it says otherwise.
+    if (sender === undefined) this.#pushPullThrottled(from, now)
+    else if (packet.life !== sender.record.life) this.#sendKnownRecord(sender, from, now)
+    else if (sender.state !== 'alive')
+      this.#sendAccusation(sender, from, this.#table.accusation(sender, this.own.id), now)
   }
 
   /**
-   * It was restarted, and its record is still on the way, or two hosts have its id: it hears what we know under that id,
-   * and either answers with its newer record or looks for its double, whom everybody else may talk to by now.
+   * Handles a packet whose `life` differs from the sender's record by sending it that record. A node that restarted
+   * replies with its newer record. If two nodes share an id, this gives the sender the address of the other.
    */
-  #tellLife(member: Member, address: Address, now: number): void {
+  #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.nudgedAtMs < NUDGE_MS) return
     member.nudgedAtMs = now
     this.outbox.send(address, { type: 'alive', record: member.record })
   }
 
-  /** Applies all messages, and gives the replies to the sender. `from` is null for TCP. */
+  /** Applies all messages of a packet and returns the replies to its sender. `from` is null for TCP. */
   #apply(packet: Packet, from: Address | null, now: number): Message[] {
     const replies: Message[] = []
     for (const message of packet.messages) {
@@ -387,7 +398,7 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // Ours, perhaps an older one.
+    // This is our current record or an older one from this process.
     if (record.life === own.life && record.incarnation <= own.incarnation) return null
     if (record.life !== own.life) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
@@ -400,25 +411,25 @@ export class Swim {
       this.#table.dead(id, incarnation, by, now)
       return null
     }
-    const news = this.#table.suspect(id, incarnation, by, now)
+    const changed = this.#table.suspect(id, incarnation, by, now)
     const member = this.#table.get(id)
     if (member === undefined) return null
-    if (news && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.askOurselves(id)
-    // Who still waits for confirmations missed the end of it.
+    if (changed && member.suspicion !== null && !member.suspicion.confirmed) this.#prober.askOurselves(id)
+    // The sender still suspects a member that we know is dead, so send it that outcome.
     if (member.state === 'dead' && overrides(member, { incarnation, state: 'suspect' })) {
       return { type: 'dead', id, incarnation: member.incarnation, by: member.stopped ? id : this.own.id }
     }
     return null
   }
 
-  /** Refutes, and gives the sender our record at once: it need not wait for the gossip. */
+  /** Refutes an accusation and returns our record as a direct reply, which is faster than gossip. */
   #selfAccused(incarnation: number, by: HostId): Message | null {
     if (this.#leaving !== 'no') return null
     this.own.refute(incarnation, by)
     return { type: 'alive', record: this.own.record }
   }
 
-  /** One entry of another host's view. */
+  /** Merges one entry of a push/pull. */
   #merge(message: StateMessage, sender: HostId, now: number): Message | null {
     const { record, state, incarnation } = message
     const { id } = record
@@ -432,30 +443,31 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isHere(member)) {
-      // Both hold it for dead: only the incarnations become equal, and what it said before.
+      // Both sides consider the member dead, so only its record and incarnation are updated.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null
     }
     this.#table.alive(record, now)
     if (state === 'left') this.#table.left(id, incarnation, now)
-    else if (state !== 'alive') this.#doubted(id, { type: state, id, incarnation, by: sender }, now)
+    else if (state !== 'alive') this.#verifyAccusation(id, { type: state, id, incarnation, by: sender }, now)
     return null
   }
 
   /**
-   * Another part of the cluster lost this host, which we see: it is not blamed on hearsay, but told and probed. So two
-   * halves that meet again do not suspect each other's hosts, which only need to refute.
+   * Handles a push/pull entry that reports a member we consider live as suspect or dead. The report is not adopted: the
+   * member is notified and probed instead. When a partition heals, the two sides therefore do not suspect each other's
+   * healthy members.
    */
-  #doubted(id: HostId, accusation: Accusation, now: number): void {
+  #verifyAccusation(id: HostId, accusation: Accusation, now: number): void {
     const member = this.#table.get(id)
     if (member === undefined || !isHere(member) || accusation.incarnation < member.incarnation) return
     if (member.state === accusation.type) return
-    this.#tell(member, member.record.address, accusation, now)
+    this.#sendAccusation(member, member.record.address, accusation, now)
     this.#prober.doubt(id)
   }
 
-  /** A packet with our id that another life sent: see {@link OwnRecord}. */
+  /** Handles a packet that has our node id but comes from another process. See {@link OwnRecord}. */
   #duplicate(packet: Packet, from: Address | null, now: number): void {
     if (packet.life === this.own.record.life || from === null || from === this.own.record.address) return
     for (const message of packet.messages) {

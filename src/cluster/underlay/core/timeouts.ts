@@ -1,8 +1,10 @@
-/** The formulas of SWIM and Lifeguard. `hosts` counts who is alive or suspect, with ourselves. */
+/** The formulas of SWIM and Lifeguard. `hosts` is the number of alive or suspect nodes, including this one. */
 
 import type { SwimOptions } from './options.ts'
 
-/** Shortest and longest time that a suspect has to refute, and how many confirmations lead from one to the other. */
+/**
+ * The shortest and longest suspicion timeout, and the number of confirmations that reduces it from longest to shortest.
+ */
 export interface SuspicionRange {
   minMs: number
   maxMs: number
@@ -10,8 +12,8 @@ export interface SuspicionRange {
 }
 
 /**
- * `min = multiplier * max(1, log10(hosts)) * probe interval`, `max = min * max multiplier`. Expected are
- * `multiplier - 2` confirmations, none where not enough others are left to confirm.
+ * Computes `min = multiplier * max(1, log10(hosts)) * probe interval` and `max = min * max multiplier`. The expected
+ * number of confirmations is `multiplier - 2`, or 0 if there are too few other nodes to confirm.
  * Source: memberlist, suspicionTimeout() and suspectNode(); Lifeguard, IV-B.
  */
 export function suspicionRange(hosts: number, options: SwimOptions): SuspicionRange {
@@ -35,7 +37,7 @@ export function remainingSuspicionMs(confirmations: number, elapsedMs: number, r
 }
 
 /**
- * How often a host passes one rumour on: `multiplier * ceil(log10(hosts + 1))`.
+ * Returns how many times a node gossips one update: `multiplier * ceil(log10(hosts + 1))`.
  * Source: memberlist, retransmitLimit(); SWIM 4.1 (lambda log n suffices).
  */
 export function retransmitLimit(hosts: number, multiplier: number): number {
@@ -43,8 +45,8 @@ export function retransmitLimit(hosts: number, multiplier: number): number {
 }
 
 /**
- * Between two full exchanges, in milliseconds: above 32 hosts once more for every doubling, so that the whole cluster
- * does not exchange n * n records in one interval.
+ * Returns the interval between push/pulls. Above 32 nodes it grows by one base interval for each doubling, to limit the
+ * n * n records that the cluster exchanges per interval.
  * Source: memberlist, pushPullScale().
  */
 export function pushPullIntervalMs(hosts: number, options: SwimOptions): number {
@@ -53,17 +55,17 @@ export function pushPullIntervalMs(hosts: number, options: SwimOptions): number 
 }
 
 /**
- * By how much a stall or a measured lag worsens the local health: 1 for each `lagPerHealthMs`.
- * Source: Lifeguard, IV-A counts missed nacks only; an event loop can be measured directly.
+ * Returns the increase of the local health score for a stall or measured lag: 1 for each `lagPerHealthMs`. Lifeguard
+ * (IV-A) only infers slowness from missed nacks, but an event loop can be measured directly.
  */
 export function lagPenalty(lagMs: number, options: SwimOptions): number {
   return Math.min(options.healthMultiplierMax - 1, Math.floor(Math.max(0, lagMs) / options.lagPerHealthMs))
 }
 
 /**
- * How long a rumour needs to reach everybody, in milliseconds, but for one case in a million: each interval multiplies
- * those who know by `1 + gossipHosts * (1 - loss)` while they are few, and once most know, each interval leaves out
- * `e^-gossipHosts` of the rest at most.
+ * Returns the time in which an update reaches all nodes, except with probability 10^-6. While few nodes have it, each
+ * interval multiplies their number by `1 + gossipHosts * (1 - loss)`. Once most have it, each interval misses at most
+ * `e^-gossipHosts` of the rest.
  * Source: Demers et al., "Epidemic algorithms", 1987, 1.3 (push).
  */
 export function spreadMs(hosts: number, lossPercent: number, options: SwimOptions): number {
@@ -74,12 +76,12 @@ export function spreadMs(hosts: number, lossPercent: number, options: SwimOption
 }
 
 /**
- * The bound of the simulation: two hosts that are up and reach each other know each other to be alive after this many
- * milliseconds, whatever they believed before, but for one case in a million.
+ * Returns the convergence bound that the simulation checks: the time after which two running, connected nodes see each
+ * other as alive, whatever their earlier views, except with probability 10^-6.
  *
- * Each asks the other once in `deadProbeIntervalMs`. A question and its answer both arrive with probability
- * `(1 - loss)^2`, so both directions fail in one interval with `(1 - (1 - loss)^2)^2`. Then come the refutation's way to
- * everybody, and one full exchange for what gossip left out. The local health stretches none of these.
+ * Each pings the other once per `deadProbeIntervalMs`. A ping and its reply both arrive with probability `(1 -
+ * loss)^2`, so both directions fail in one interval with probability `(1 - (1 - loss)^2)^2`. The bound adds the time to
+ * gossip the refutation, and one push/pull interval for nodes that gossip missed. Local health scales none of these.
  */
 export function reunionBoundMs(hosts: number, lossPercent: number, options: SwimOptions): number {
   const answered = (1 - lossPercent / 100) ** 2

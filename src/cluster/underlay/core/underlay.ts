@@ -24,78 +24,78 @@ export interface UnderlayOptions {
   swim: SwimOptions
   random: Random
   clusterName: string
-  /** Kept in the data folder. */
+  /** The node id, stored in the data directory. */
   hostId: HostId
   /**
-   * Above all that this host used before: the last one that was to be persisted, and 1, persisted before the start. Should
-   * that one be too old, others say so, and it is raised.
+   * The first incarnation of this process: the last persisted one plus 1, itself persisted before the start. If peers
+   * know a higher one, the node learns that from them and raises it.
    */
   incarnation: number
-  /** Wall clock now, ms since 1970. */
+  /** The wall clock at start, in ms since 1970. */
   startedMs: number
   address: Address
   metadata: Metadata
-  /** Whether any seed is configured; their addresses come as an input. */
+  /** True if any seed is configured. The resolved addresses arrive as a `seeds` input. */
   seeded: boolean
-  /** `cluster.expect`; 0 = not set. */
+  /** `cluster.expect`, or 0 if unset. */
   expect: number
-  /** As persisted; null: never in a cluster. */
+  /** The persisted cluster identity. Null if the node has never been in a cluster. */
   cluster: ClusterIdentity | null
-  /** As persisted: where others were. */
+  /** The persisted addresses of other members. */
   peers: readonly Address[]
-  /** Random ids for clusters that this host founds. */
+  /** Generates a random id for a cluster that this node founds. */
   freshClusterId: () => ClusterId
-  /** Data of users is on this host: its cluster never dissolves. */
+  /** True if the node holds user data, in which case its cluster is never dissolved. */
   userData: boolean
 }
 
 export type Input =
   | Command
   | { type: 'datagram'; from: Address; bytes: Uint8Array }
-  /** A frame that came over TCP: it is answered in `answers`, under the same number. */
+  /** A TCP request. The response appears in `answers` with the same `request` number. */
   | { type: 'request'; request: number; bytes: Uint8Array }
-  /** How an exchange ended; null: it failed, or took too long. */
+  /** The response to a TCP exchange, or null after a failure or timeout. */
   | { type: 'exchanged'; exchange: number; bytes: Uint8Array | null }
-  /** The addresses of all seeds, after `lookup`; `complete`: every name was found. */
+  /** The result of a `lookup`: the seed addresses. `complete` is true if every name resolved. */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
-  /** After `formed`: what the founder has to do is done, and on disk. */
+  /** Follows a `formed` event, once the founder has initialized the cluster and persisted the result. */
   | { type: 'founded' }
-  /** After the event `dissolve`: what was founded here is wiped, or there was something to keep. */
+  /** The result of a `dissolve` event. `done` is false if the local cluster was kept. */
   | { type: 'dissolved'; done: boolean }
 
-/** What must survive a restart. */
+/** The state that must survive a restart. */
 export interface Persistent {
   incarnation: number
   cluster: ClusterIdentity | null
   peers: readonly Address[]
 }
 
-/** What the host does now. The order matters in one case only: see `persist`. */
+/** The effects that the driver must perform. Only `persist` has an ordering requirement. */
 export interface Ready {
   /**
-   * Null: nothing changed. A changed cluster is written before the datagrams go out; all else may be late, and a crash
-   * before it is written costs a refutation, or the time to find the others again.
+   * State to persist, or null if unchanged. A changed cluster identity must be written before the datagrams are sent.
+   * The rest may be written later: losing it in a crash only costs a refutation or a slower rejoin.
    */
   persist: Persistent | null
   datagrams: Datagram[]
   exchanges: Exchange[]
   answers: Answer[]
-  /** Look the seeds up, and give their addresses. */
+  /** If true, the driver resolves the seeds and reports the result as a `seeds` input. */
   lookup: boolean
   events: UnderlayEvent[]
 }
 
 const LOOKUP_MS = 3_000
 const PEERS_MAX = 64
-/** Events after which the addresses of the others differ. */
-const MOVES: readonly UnderlayEvent['type'][] = ['joined', 'changed', 'left', 'forgotten']
+/** Events that change the set of peer addresses. */
+const PEER_CHANGE_EVENTS: readonly UnderlayEvent['type'][] = ['joined', 'changed', 'left', 'forgotten']
 
 /**
- * Hosts that find each other and watch each other: {@link Forming} until there is a cluster, {@link Swim} within it, as
- * one pure machine whose messages are bytes. The host owns the sockets, the encryption and the disk.
+ * The membership layer as one pure state machine with encoded packets as input and output. It runs {@link Forming}
+ * until there is a cluster, and then {@link Swim}. The driver owns the sockets, encryption and disk.
  *
- * Feed it with `step`, take what it wants with `ready` after each step, and give a tick at `deadlineMs()`.
+ * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
  */
 export class Underlay {
   readonly counters = new UnderlayCounters()
@@ -130,36 +130,36 @@ export class Underlay {
       now,
     )
     this.#lookupAtMs = seeded ? now : Number.POSITIVE_INFINITY
-    if (cluster !== null) this.#join(null, now)
-    this.#settle(now)
+    if (cluster !== null) this.#startSwim(null, now)
+    this.#afterStep(now)
   }
 
-  /** Null: waiting, or dissolving. */
+  /** The current cluster. Null while waiting for one or dissolving. */
   get cluster(): ClusterIdentity | null {
     return this.#forming.cluster
   }
 
-  /** Our own record as others see it. */
+  /** This node's member record. */
   get self(): HostRecord {
     return this.#swim?.own.record ?? this.#record
   }
 
-  /** Refused for its id, or departed: silent. */
+  /** True after this node has left or was refused as a duplicate. It then ignores all input. */
   get silent(): boolean {
     return this.#refused || this.#swim?.silent === true
   }
 
-  /** 0 is well. */
+  /** The local health score, where 0 is healthy. */
   get healthScore(): number {
     return this.#swim?.healthScore ?? 0
   }
 
-  /** Rumours that are still passed on. */
+  /** Number of updates that are still being gossiped. */
   get gossipQueued(): number {
     return this.#swim?.gossipQueued ?? 0
   }
 
-  /** All hosts but this one. */
+  /** Returns all members except this node. */
   members(): HostView[] {
     return this.#swim?.members() ?? []
   }
@@ -169,21 +169,21 @@ export class Underlay {
     return member === undefined ? null : viewOf(member)
   }
 
-  /** Null: never heard of. */
+  /** Returns a member's state, or null if it is unknown. */
   stateOf(id: HostId): HostState | null {
     return this.#swim?.find(id)?.state ?? null
   }
 
-  /** How long the host has been in its state, in ms; null: never heard of. */
+  /** Returns how long a member has been in its state, or null if it is unknown. */
   stateAgeMs(id: HostId, now: number): number | null {
     const member = this.#swim?.find(id)
     return member === undefined ? null : Math.max(0, now - member.sinceMs)
   }
 
-  /** When the next tick is due; Infinity: never. */
+  /** Returns when the next tick is due, or Infinity if none is needed. */
   deadlineMs(): number {
     if (this.silent) return Number.POSITIVE_INFINITY
-    const lookupMs = this.#seeking() ? this.#lookupAtMs : Number.POSITIVE_INFINITY
+    const lookupMs = this.#needsSeeds() ? this.#lookupAtMs : Number.POSITIVE_INFINITY
     return Math.min(this.#forming.deadlineMs(), this.#swim?.deadlineMs() ?? Number.POSITIVE_INFINITY, lookupMs)
   }
 
@@ -213,16 +213,16 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // There was something to keep: the cluster that was parted from goes on.
-        if (this.#swim === null && this.#forming.cluster !== null) this.#join(null, now)
+        // If the dissolve was declined, resume membership in the old cluster.
+        if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:
         this.#command(input, now)
     }
-    this.#settle(now)
+    this.#afterStep(now)
   }
 
-  /** Takes what is to be done. */
+  /** Returns and clears the pending effects. */
   ready(): Ready {
     const outbox = this.#swim?.outbox
     const datagrams = outbox === undefined ? this.#datagrams : [...this.#datagrams, ...outbox.datagrams]
@@ -300,7 +300,7 @@ export class Underlay {
     return null
   }
 
-  /** Null: nothing for us. Counted. */
+  /** Decodes a packet. Returns null and counts the reason if it is invalid or has another cluster name. */
   #decode(bytes: Uint8Array, bytesMax: number): Packet | null {
     const packet = decodePacket(bytes, bytesMax)
     if (packet === 'oversized') this.counters.oversized++
@@ -327,9 +327,9 @@ export class Underlay {
     const { events } = this.#forming
     for (let event = events.shift(); event !== undefined; event = events.shift()) {
       this.#events.push(event)
-      if (event.type === 'formed') this.#join(null, now)
-      else if (event.type === 'adopted') this.#join(event.contact, now)
-      else if (event.type === 'dissolve') this.#part()
+      if (event.type === 'formed') this.#startSwim(null, now)
+      else if (event.type === 'adopted') this.#startSwim(event.contact, now)
+      else if (event.type === 'dissolve') this.#stopSwim()
       else if (event.type === 'duplicate-id' && event.refused) this.#refused = true
     }
     if (this.#forming.hellos.length === 0) return
@@ -345,8 +345,8 @@ export class Underlay {
     this.#forming.hellos = []
   }
 
-  /** There is a cluster now. */
-  #join(contact: Address | null, now: number): void {
+  /** Starts SWIM for the current cluster. */
+  #startSwim(contact: Address | null, now: number): void {
     const { swim: options, random, clusterName } = this.#options
     const clusterId = this.#forming.cluster!.id
     this.#swim = new Swim({ options, random, counters: this.counters, clusterName, clusterId, self: this.#record }, now)
@@ -354,32 +354,32 @@ export class Underlay {
     if (contact !== null) this.#swim.step({ type: 'visit', address: contact }, now)
   }
 
-  /** What was founded here ends; whoever is no member any more needs no farewell. */
-  #part(): void {
+  /** Stops SWIM in order to dissolve the cluster. It has no other members, so no departure is announced. */
+  #stopSwim(): void {
     this.#record = this.self
     this.#swim = null
     this.#peers = []
   }
 
-  /** After each step: events are ours, the seeds are looked up while nobody is seen. */
-  #settle(now: number): void {
+  /** Runs after each step: collects the events, and schedules a seed lookup while no other member is known. */
+  #afterStep(now: number): void {
     this.#collectForming(now)
     const outbox = this.#swim?.outbox
     if (outbox !== undefined && outbox.events.length > 0) {
       for (const event of outbox.events) {
         this.#events.push(event)
         if (event.type === 'joined') this.#forming.step({ type: 'company' }, now)
-        if (MOVES.includes(event.type)) this.#peersChanged = true
+        if (PEER_CHANGE_EVENTS.includes(event.type)) this.#peersChanged = true
       }
       outbox.events = []
     }
-    if (this.#seeking() && now >= this.#lookupAtMs) {
+    if (this.#needsSeeds() && now >= this.#lookupAtMs) {
       this.#lookup = true
       this.#lookupAtMs = now + LOOKUP_MS
     }
   }
 
-  #seeking(): boolean {
+  #needsSeeds(): boolean {
     return this.#options.seeded && (this.#swim === null || this.#swim.alone)
   }
 
@@ -400,8 +400,8 @@ export class Underlay {
   }
 
   /**
-   * The living first; the dead too, since who is cut off holds everybody for dead; then whom we remember from before and
-   * have not met since. Only who left is struck out.
+   * Returns the peer addresses to persist. Live members come first. Dead members are included, because a partitioned
+   * node sees all others as dead, and so are previously persisted addresses. Only members that left are dropped.
    */
   #peersNow(): Address[] {
     const addresses = (accept: (state: HostState) => boolean) =>

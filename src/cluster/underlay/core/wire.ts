@@ -22,9 +22,9 @@ import { type Address, type ClusterId, type HostRecord, type HostState, INCARNAT
 import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
 export const WIRE_VERSION = 1
-/** Of one TCP frame: 1,024 hosts with the largest records fit. */
+/** Maximum size of a TCP frame. It holds 1,024 member records of the largest size. */
 export const FRAME_BYTES_MAX = 1_048_576
-/** Before the body: type and length. */
+/** Size of a message's type and length fields. */
 export const MESSAGE_OVERHEAD_BYTES = 3
 
 const TYPE = {
@@ -44,7 +44,7 @@ const TYPE = {
 
 const STATES: readonly HostState[] = ['alive', 'suspect', 'dead', 'left']
 
-/** Why bytes are no packet. */
+/** Why a packet could not be decoded. */
 export type WireFault = 'oversized' | 'version' | 'malformed'
 
 export function encodeHeader(header: Header): Uint8Array {
@@ -57,7 +57,7 @@ export function encodeHeader(header: Header): Uint8Array {
   return writer.bytes()
 }
 
-/** One message with its type and length: it is encoded once, however often it is gossiped. */
+/** Encodes one message with its type and length. Gossip reuses the result for every retransmission. */
 export function encodeMessage(message: Message): Uint8Array {
   const writer = new FieldWriter(message.type === 'payload' ? message.bytes.length + MESSAGE_OVERHEAD_BYTES : 128)
   writer.uint8(TYPE[message.type])
@@ -69,7 +69,7 @@ export function encodeMessage(message: Message): Uint8Array {
   return writer.bytes()
 }
 
-/** Puts a packet together. The host may keep and change the bytes. */
+/** Concatenates a header and messages into a new buffer, which the caller owns. */
 export function joinPacket(header: Uint8Array, messages: readonly Uint8Array[]): Uint8Array {
   let length = header.length
   for (const message of messages) length += message.length
@@ -202,7 +202,7 @@ function readState(body: FieldReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.uint32()
   const record = readRecord(body)
-  // A state may be newer than what its host was heard to say, never older.
+  // A member's state may have a higher incarnation than its record, but never a lower one.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

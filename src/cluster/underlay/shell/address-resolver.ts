@@ -5,18 +5,18 @@ import { type Endpoint, isWildcard, parseEndpoint } from './addresses.ts'
 import { advertisedAddress, lookupSeeds, type Resolve, resolveName } from './dns.ts'
 import type { Sockets } from './sockets.ts'
 
-/** Then a name server is not waited for at the start. */
+/** How long the start waits for the seeds to resolve. */
 const FIRST_LOOKUP_MS = 3_000
 
 export interface Lookup {
   seeds: Address[]
-  /** Names of which nothing was found. */
+  /** Seed names that did not resolve to a usable address. */
   missing: string[]
-  /** Where others find us, where that may change while we run; else null. */
+  /** The address to advertise, if it is auto-detected and so may change at run time. Otherwise null. */
   own: Address | null
 }
 
-/** Where the seeds are, and where we are to be found: asked again, since both may change. */
+/** Resolves the seed addresses and this node's advertised address. Lookups are repeated because both can change. */
 export class Whereabouts {
   readonly #options: UnderlayHostOptions
   readonly #seeds: readonly Endpoint[]
@@ -30,7 +30,7 @@ export class Whereabouts {
     this.#resolve = options.resolve ?? resolveName
   }
 
-  /** Our own address, at the start. A name server that does not answer does not keep us from it. */
+  /** Returns the address to advertise at start. It waits only a limited time for the seeds to resolve. */
   async first(): Promise<Address> {
     const { advertise } = this.#options
     const endpoint = advertise === null ? null : parseEndpoint(advertise, this.#sockets.port)

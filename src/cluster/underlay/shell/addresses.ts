@@ -1,13 +1,13 @@
 import { isIP } from 'node:net'
 import type { Address } from '../core/index.ts'
 
-/** What a configuration names: an IP address or a name, and a port. */
+/** A configured endpoint: an IP address or host name, and a port. */
 export interface Endpoint {
   host: string
   port: number
 }
 
-/** Reads `host`, `host:port`, `ip6` or `[ip6]:port`; null where it is none of these. */
+/** Parses `host`, `host:port`, `ip6` or `[ip6]:port`. Returns null for anything else. */
 export function parseEndpoint(text: string, defaultPort: number): Endpoint | null {
   if (isIP(text) !== 0) return { host: text, port: defaultPort }
   const match = /^(?:\[([^\]]+)\]|([^:[\]\s]+))(?::(\d{1,5}))?$/.exec(text)
@@ -18,7 +18,10 @@ export function parseEndpoint(text: string, defaultPort: number): Endpoint | nul
   return port >= 1 && port <= 65_535 ? { host: ip6 ?? name!, port } : null
 }
 
-/** The one form in which addresses are compared: IPv4 where it is mapped into IPv6, no scope, IPv6 as short as it goes. */
+/**
+ * Returns the canonical form of an IP address: IPv4-mapped addresses as IPv4, no scope id, and IPv6 in its shortest
+ * form.
+ */
 export function normalIp(ip: string): string {
   const plain = ip.replace(/%.*$/, '')
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(plain)
@@ -31,7 +34,7 @@ export function addressOf(ip: string, port: number): Address {
   return (normal.includes(':') ? `[${normal}]:${port}` : `${normal}:${port}`) as Address
 }
 
-/** Of an address as packets carry it. */
+/** Splits a gossip address into IP address and port. */
 export function endpointOf(address: Address): Endpoint {
   const colon = address.lastIndexOf(':')
   const host = address.startsWith('[') ? address.slice(1, colon - 1) : address.slice(0, colon)
@@ -43,7 +46,7 @@ export function isLoopback(ip: string): boolean {
   return normal === '::1' || /^127\./.test(normal)
 }
 
-/** Stands for all addresses of the machine. */
+/** True for `0.0.0.0` and `::`. */
 export function isWildcard(ip: string): boolean {
   return ip === '0.0.0.0' || normalIp(ip) === '::'
 }

@@ -1,20 +1,20 @@
-/** What the shell counts, beside the core. */
+/** Counters of the I/O layer. The core has its own. */
 export class ShellCounters {
-  /** Packets refused before the core saw them: see EnvelopeFault. */
+  /** Packets rejected before decoding, by reason. See EnvelopeFault. */
   plain = 0
   encrypted = 0
   undecryptable = 0
   replayed = 0
   /** Datagrams and TCP frames longer than allowed. */
   oversized = 0
-  /** Connections that came in, and those refused for a limit, ended by their deadline, closed without a whole frame. */
+  /** Incoming TCP connections: in total, refused at a limit, timed out, and closed before a complete frame. */
   connections = 0
   connectionsRefused = 0
   connectionsOverdue = 0
   connectionsBroken = 0
-  /** Datagrams that the kernel refused to send; exchanges not begun for a limit. */
+  /** Datagrams that could not be sent, and TCP exchanges refused at the concurrency limit. */
   sendFailures = 0
   exchangesRefused = 0
-  /** Names of seeds that were not found. */
+  /** Failed lookups of seed names. */
   lookupsFailed = 0
 }

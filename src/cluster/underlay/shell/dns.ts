@@ -14,12 +14,12 @@ export const resolveName: Resolve = async (name) => {
   return (await lookup(name, { all: true })).map(({ address }) => address)
 }
 
-/** Whether a socket on `ip` can send there. */
+/** True if a socket bound to `ip` can send to the address family of `target`. */
 function reaches(ip: string, target: string): boolean {
   return normalIp(ip) === '::' || isIP(normalIp(ip)) === isIP(normalIp(target))
 }
 
-/** The address to listen on. */
+/** Resolves `cluster.host` to the IP address to listen on, preferring IPv4. */
 export async function listenIp(host: string, resolve: Resolve): Promise<string> {
   try {
     const [ip] = preferIpv4(await resolve(host))
@@ -34,7 +34,9 @@ function preferIpv4(ips: readonly string[]): string[] {
   return [...ips].sort((a, b) => isIP(a) - isIP(b))
 }
 
-/** All addresses of all seeds that a socket on `ip` can reach, and the names of which nothing was found. */
+/**
+ * Resolves the seeds to the addresses that a socket bound to `ip` can reach. `missing` lists the names that have none.
+ */
 export async function lookupSeeds(
   seeds: readonly Endpoint[],
   ip: string,
@@ -53,18 +55,18 @@ export async function lookupSeeds(
 }
 
 export interface AdvertiseOptions {
-  /** As configured; null: found. */
+  /** The configured address, or null to detect it. */
   advertise: Endpoint | null
-  /** Where we listen. */
+  /** The IP address that the node listens on. */
   ip: string
   port: number
-  /** Asked for only where it matters. */
+  /** Resolves the seeds. Called only if the listen address is a wildcard. */
   seeds: () => Promise<readonly Address[]>
 }
 
 /**
- * Where others find us: what is configured, else the address we listen on, else the one from which the way to the first
- * seed goes out, else the first of an interface that is no loopback.
+ * Returns the address that other nodes should use. In order of preference: the configured one, the listen address, the
+ * source address of the route to the first reachable seed, and the first non-loopback interface.
  */
 export async function advertisedAddress(options: AdvertiseOptions, resolve: Resolve): Promise<Address> {
   const { advertise, ip, port, seeds } = options
@@ -81,11 +83,13 @@ export async function advertisedAddress(options: AdvertiseOptions, resolve: Reso
   if (usable !== undefined && !isWildcard(usable)) return addressOf(usable, advertise.port)
   throw new BrokerError(
     'CONFIG_INVALID',
-    `Cannot advertise "${advertise.host}": it must have an address of the kind that cluster.host listens on`,
+    `Cannot advertise "${advertise.host}": it must resolve to an address of the same family (IPv4 or IPv6) as cluster.host`,
   )
 }
 
-/** The kernel's choice for the way to that address; nothing is sent. Null: there is no way. */
+/**
+ * Returns the source address that the kernel would use to reach `seed`, or null if there is no route. Sends nothing.
+ */
 function outgoingIp(seed: Address): Promise<string | null> {
   const colon = seed.lastIndexOf(':')
   const host = seed.slice(0, colon).replace(/^\[|\]$/g, '')
@@ -102,7 +106,7 @@ function outgoingIp(seed: Address): Promise<string | null> {
 
 function firstInterfaceIp(wildcard: string): string {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
-  // A link-local one means something on its own link only.
+  // Skip IPv6 link-local addresses, which are not routable.
   const usable = all.filter(({ address }) => reaches(wildcard, address) && !/^fe[89ab]/i.test(address))
   const outside = preferIpv4(usable.filter(({ address }) => !isLoopback(address)).map(({ address }) => address))
   return outside[0] ?? (isIP(wildcard) === 6 ? '::1' : '127.0.0.1')

@@ -1,20 +1,21 @@
 import type { Clock } from '../../../base/clock.ts'
+import type { HostId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { UnderlayNotice } from '../contract.ts'
 import { type HostView, shownState } from '../core/index.ts'
 
-/** A stall shorter than this is told to who debugs, in ms. */
-const STALL_WORTH_MS = 1_000
-/** The same reason is told at most so often, in ms. */
+/** Stalls of at least this length are logged as warnings, and shorter ones at debug level. */
+const STALL_WARN_MS = 1_000
+/** Minimum interval between two warnings about rejected packets with the same reason. */
 const REFUSAL_MS = 60_000
 
-/** Tells an operator what happens to the cluster, in sentences. */
+/** Writes membership events to the log. */
 export class Narrator {
   readonly #log: Logger
   readonly #clock: Clock
   readonly #name: string
   readonly #seeds: string
-  readonly #refusals = new Map<string, { count: number; toldAtMs: number }>()
+  readonly #refusals = new Map<string, { count: number; loggedAtMs: number }>()
 
   constructor(log: Logger, clock: Clock, clusterName: string, seeds: readonly string[]) {
     this.#log = log
@@ -26,52 +27,62 @@ export class Narrator {
   tell(notice: UnderlayNotice): void {
     switch (notice.type) {
       case 'joined':
-        return this.#host('info', notice.host, 'is a member')
+        return this.#logMember('info', notice.host, 'joined the cluster')
       case 'alive':
-        return this.#host('info', notice.host, `is alive again, after it was ${shownState(notice.previous)}`)
+        return this.#logMember('info', notice.host, `is alive again (it was ${shownState(notice.previous)})`)
       case 'suspect':
-        return this.#host('info', notice.host, `does not answer, says ${notice.by}: it has some seconds to refute that`)
+        return this.#logMember(
+          'info',
+          notice.host,
+          `is suspect: it did not acknowledge probes from node ${notice.by}`,
+          notice.by,
+        )
       case 'dead':
         if (notice.by === notice.host.id)
-          return this.#host('info', notice.host, 'pauses: it is expected back (stopped cleanly)')
-        return this.#host('warn', notice.host, 'is dead: it answers nobody. It is asked again for 24 hours')
+          return this.#logMember('info', notice.host, 'stopped cleanly and is expected to restart')
+        return this.#logMember(
+          'warn',
+          notice.host,
+          'is dead: it did not respond to probes, which continue for 24 hours',
+        )
       case 'left':
-        return this.#host('info', notice.host, 'left the cluster for ever')
+        return this.#logMember('info', notice.host, 'left the cluster permanently')
       case 'restarted':
-        return this.#host('info', notice.host, 'was restarted')
+        return this.#logMember('info', notice.host, 'restarted')
       case 'changed':
         return this.#changed(notice.host, notice.previous)
       case 'forgotten':
-        return this.#host('info', notice.host, 'is forgotten: it was away for too long')
+        return this.#logMember('info', notice.host, 'was removed from the member list: it has been down for too long')
       default:
-        this.#own(notice)
+        this.#logLocalEvent(notice)
     }
   }
 
-  /** A packet was not taken; `from` is whom to look at. */
+  /** Logs a rejected packet, rate-limited per reason. `from` is the sender's address. */
   refused(reason: string, from: string): void {
     const nowMs = this.#clock.monotonic()
-    const refusal = this.#refusals.get(reason) ?? { count: 0, toldAtMs: Number.NEGATIVE_INFINITY }
+    const refusal = this.#refusals.get(reason) ?? { count: 0, loggedAtMs: Number.NEGATIVE_INFINITY }
     refusal.count++
     this.#refusals.set(reason, refusal)
-    if (nowMs - refusal.toldAtMs < REFUSAL_MS) return
-    refusal.toldAtMs = nowMs
-    this.#log.warn({ reason, from, count: refusal.count }, `Packets are refused: ${REFUSALS[reason] ?? reason}`)
+    if (nowMs - refusal.loggedAtMs < REFUSAL_MS) return
+    refusal.loggedAtMs = nowMs
+    this.#log.warn({ reason, from, count: refusal.count }, `Rejecting gossip packets: ${REFUSALS[reason] ?? reason}`)
     refusal.count = 0
   }
 
-  #host(level: 'info' | 'warn', host: HostView, what: string): void {
+  #logMember(level: 'info' | 'warn', host: HostView, what: string, by?: HostId): void {
     const { id, address, incarnation } = host
     const state = shownState(host)
-    this.#log[level]({ host: id, address, state, incarnation }, `Host ${id} at ${address} ${what}`)
+    this.#log[level]({ host: id, address, state, incarnation, ...(by && { by }) }, `Node ${id} at ${address} ${what}`)
   }
 
   #changed(host: HostView, previous: HostView): void {
-    if (host.address === previous.address) return this.#log.debug({ host: host.id }, `Host ${host.id} tells news`)
-    this.#host('info', host, `was at ${previous.address} before`)
+    if (host.address === previous.address)
+      return this.#log.debug({ host: host.id }, `Node ${host.id} changed its metadata`)
+    this.#logMember('info', host, `changed its address from ${previous.address}`)
   }
 
-  #own(notice: Exclude<UnderlayNotice, { host: HostView }>): void {
+  #logLocalEvent(notice: Exclude<UnderlayNotice, { host: HostView }>): void {
     const log = this.#log
     switch (notice.type) {
       case 'waiting':
@@ -86,59 +97,63 @@ export class Narrator {
       case 'dissolve':
         return log.warn(
           { clusterId: notice.clusterId, into: notice.into, contact: notice.contact },
-          `Cluster "${this.#name}" is already there, at ${notice.contact}: the fresh one of this host ends, unless it ` +
-            'holds data of users',
+          `Cluster "${this.#name}" already exists at ${notice.contact}: dissolving this node's new cluster to join it, ` +
+            'unless it holds user data',
         )
       case 'refused-cluster':
         return log.error(
           { clusterId: notice.clusterId, address: notice.address },
-          `Another cluster named "${this.#name}" is at ${notice.address}: both stay as they are. ` +
-            'Empty the data folders of the one that is not wanted, or give one another cluster.name',
+          `Another cluster named "${this.#name}" is at ${notice.address}: refusing to merge. ` +
+            'Empty the data directories of the unwanted cluster, or give it another cluster.name',
         )
       case 'duplicate-id':
         return log[notice.refused ? 'error' : 'warn'](
           { address: notice.address },
           notice.refused
-            ? `This host's id is in use at ${notice.address}: was the data folder copied? This host stops`
-            : `A second host with this host's id is at ${notice.address}, and was refused: was the data folder copied?`,
+            ? `Duplicate node id: it is already in use at ${notice.address}, so this node stops. Was the data directory copied?`
+            : `Duplicate node id: refused a second node with this id at ${notice.address}. Was the data directory copied?`,
         )
       case 'refuted':
         return log.info(
           { by: notice.by, incarnation: notice.incarnation },
-          `Host ${notice.by} took this host for gone, and was told otherwise; where that happens often, this host is ` +
-            'overloaded or packets are lost',
+          `Refuted a report from node ${notice.by} that this node is suspect or dead. If this happens often, this node is ` +
+            'overloaded or packets are being lost',
         )
       case 'stalled':
-        return log[notice.lateMs >= STALL_WORTH_MS ? 'warn' : 'debug'](
+        return log[notice.lateMs >= STALL_WARN_MS ? 'warn' : 'debug'](
           { lateMs: Math.round(notice.lateMs) },
-          `This process stood still for ${Math.round(notice.lateMs)} ms: nobody is blamed for it`,
+          `Process stalled for ${Math.round(notice.lateMs)} ms: extending failure detection timeouts`,
         )
       case 'departed':
-        return log.info({}, 'The other hosts know that this one goes')
+        return log.info({}, 'Announced the shutdown to the cluster')
     }
   }
 
   #waiting({ reason, sees, expect }: Extract<UnderlayNotice, { type: 'waiting' }>): string {
-    if (reason === 'listening') return 'The only seed is this host: it listens for others, then founds a cluster'
+    if (reason === 'listening')
+      return 'The only seed is this node: listening for an existing cluster before founding one'
     if (reason === 'expecting') {
-      const waits = `Waits for ${expect} hosts that all see each other; this one sees ${sees} of them`
-      return sees > 1 ? waits : `${waits}, itself. ${UNHEARD}`
+      const waits = `Waiting for ${expect} nodes that all see each other; this node sees ${sees}`
+      return sees > 1 ? waits : `${waits} (itself). ${NO_REPLY_ADVICE}`
     }
     return (
-      `Waits for a member of cluster "${this.#name}" at ${this.#seeds}: this host never founds a cluster of its own. ` +
-      `The first host starts without seeds or with itself as its only one, or all with cluster.expect. ${UNHEARD}`
+      `Waiting for a member of cluster "${this.#name}" at ${this.#seeds}: this node never founds a cluster itself. ` +
+      `To found one, start the first node without seeds or with itself as its only seed, or set cluster.expect on all. ${NO_REPLY_ADVICE}`
     )
   }
 }
 
-/** Who has another secret gets no answer, and cannot know why. */
-const UNHEARD =
-  'If they are there: are cluster.secret and cluster.name the same, and UDP and TCP of cluster.port open both ways?'
+/**
+ * Advice for a node that gets no replies. It cannot detect the cause, because peers silently drop packets with a wrong
+ * secret.
+ */
+const NO_REPLY_ADVICE =
+  'If the other nodes are running, check that cluster.secret and cluster.name match and that cluster.port is open for UDP and TCP in both directions'
 
 const REFUSALS: { readonly [reason: string]: string } = {
-  plain: 'they are not encrypted, and this host has a cluster.secret',
-  encrypted: 'they are encrypted, and this host has no cluster.secret',
+  plain: 'they are not encrypted, but this node has a cluster.secret',
+  encrypted: 'they are encrypted, but this node has no cluster.secret',
   undecryptable: 'they are encrypted with another cluster.secret, or damaged',
-  'foreign-name': 'they are of a cluster with another cluster.name',
-  'other-version': 'they are of another version of the protocol',
+  'foreign-name': 'they come from a cluster with another cluster.name',
+  'other-version': 'they use another protocol version',
 }

@@ -1,6 +1,6 @@
-/** A frame on TCP: length u32, big-endian, and so many bytes. */
+/** TCP framing: a big-endian u32 length, followed by that many bytes. */
 
-/** Before the bytes. */
+/** Size of the length prefix. */
 const LENGTH_BYTES = 4
 
 export function frameOf(bytes: Uint8Array): Buffer {
@@ -10,7 +10,10 @@ export function frameOf(bytes: Uint8Array): Buffer {
   return frame
 }
 
-/** Collects one frame. Memory grows with what came, not with what was announced, however small the pieces are. */
+/**
+ * Reassembles one frame from chunks. Memory grows with the bytes received, not with the announced length or the number
+ * of chunks.
+ */
 export class FrameReader {
   readonly #bytesMax: number
   #buffer = Buffer.allocUnsafe(1_024)
@@ -24,7 +27,7 @@ export class FrameReader {
     return this.#buffer.length
   }
 
-  /** Null: not all of it came yet. What follows the frame is ignored. */
+  /** Adds a chunk. Returns the frame once it is complete, and null until then. Bytes after the frame are ignored. */
   push(chunk: Buffer): Buffer | 'oversized' | null {
     this.#append(chunk)
     if (this.#at < LENGTH_BYTES) return null

@@ -22,7 +22,7 @@ const TAG_BYTES = 16
 export const SEAL_BYTES = 1 + NONCE_BYTES + TAG_BYTES
 export const SECRETS_MAX = 8
 
-/** How a packet travels. */
+/** How a packet is transported. It is authenticated as associated data. */
 export type Way = 'datagram' | 'request' | 'answer'
 const AAD: Readonly<Record<Way, Buffer>> = {
   datagram: Buffer.from([SEALED, 1]),
@@ -31,12 +31,14 @@ const AAD: Readonly<Record<Way, Buffer>> = {
 }
 
 /**
- * Why bytes are not opened: not encrypted where we encrypt, encrypted where we do not, of none of our keys or changed,
- * seen before.
+ * Why a packet was rejected: it is unencrypted but we have a key (`plain`), it is encrypted but we have none
+ * (`encrypted`), no key authenticates it (`undecryptable`), or its nonce was seen before (`replayed`).
  */
 export type EnvelopeFault = 'plain' | 'encrypted' | 'undecryptable' | 'replayed'
 
-/** The key ring: the first key seals, all open. Without keys, packets travel as they are. */
+/**
+ * Encrypts gossip packets with the first key, and decrypts with any key. Without keys, packets pass through unchanged.
+ */
 export class Envelope {
   readonly #bySecret: ReadonlyMap<string, KeyObject>
   readonly #keys: readonly KeyObject[]
@@ -48,7 +50,10 @@ export class Envelope {
     this.#seen = seen
   }
 
-  /** Slow on purpose, 50 ms for each secret that `before` did not have: a weak one should cost whoever guesses it. */
+  /**
+   * Derives the keys with scrypt, which deliberately takes about 50 ms per secret to slow down guessing. Keys in
+   * `before` are reused.
+   */
   static async derive(secrets: readonly string[], before?: Envelope): Promise<Envelope> {
     const known = before === undefined ? new Map<string, KeyObject>() : before.#bySecret
     const seen = before === undefined ? new SeenNonces() : before.#seen
@@ -101,20 +106,20 @@ function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, way: Way
   return opened
 }
 
-/** The salt is the same everywhere: hosts share nothing but the secret. */
+/** The salt is a constant, because the secret is all that nodes share before they can communicate. */
 function deriveKey(secret: string): Promise<KeyObject> {
   return new Promise((resolve, reject) => {
     scrypt(secret.normalize('NFC'), 'flockmq cluster.secret', 32, { N: 16_384, r: 8, p: 1 }, (error, master) => {
       if (error) return reject(error)
-      // Other uses of the secret have other keys.
+      // HKDF separates this key from those derived from the same secret for other purposes.
       const key = hkdfSync('sha256', master, '', 'underlay aes-256-gcm', 32)
       resolve(createSecretKey(new Uint8Array(key)))
     })
   })
 }
 
-const NONCES_AT_ONCE = 256
-const nonces = Buffer.allocUnsafe(NONCE_BYTES * NONCES_AT_ONCE)
+const NONCE_BATCH = 256
+const nonces = Buffer.allocUnsafe(NONCE_BYTES * NONCE_BATCH)
 let nonceAt = nonces.length
 
 function nextNonce(): Buffer {
@@ -126,20 +131,20 @@ function nextNonce(): Buffer {
   return nonces.subarray(nonceAt - NONCE_BYTES, nonceAt)
 }
 
-/** Of each generation; two are kept, so that the last 16,384 packets at least are remembered. */
+/** Nonces per generation. Two generations are kept, so at least the last 16,384 packets are remembered. */
 const SEEN_MAX = 16_384
 
 /**
- * Packets that came lately: one that comes again is a replay, or the network doubled it, and says nothing new. What is
- * older may be played back unseen, and is harmless: incarnations only grow.
+ * Detects replayed or duplicated packets among the recent ones. Replays of older packets go undetected, but are
+ * harmless because incarnations only increase.
  */
 class SeenNonces {
   #young = new Set<number>()
   #old = new Set<number>()
 
-  /** False: seen before. */
+  /** Records a nonce. Returns false if it was seen before. */
   add(nonce: Uint8Array): boolean {
-    // 48 of 96 bits: among 32,768 remembered ones, a stranger looks like one of them once in 2^33.
+    // Only 48 of the 96 bits are kept. With 32,768 stored nonces, the false positive rate is 2^-33.
     const mark = Buffer.from(nonce.buffer, nonce.byteOffset, 6).readUIntBE(0, 6)
     if (this.#young.has(mark) || this.#old.has(mark)) return false
     this.#young.add(mark)

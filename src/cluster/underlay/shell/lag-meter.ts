@@ -1,12 +1,12 @@
 import type { Clock } from '../../../base/clock.ts'
 
 const PERIOD_MS = 200
-/** Below this, lag is part of a busy day, in ms. */
+/** Lag below this is normal under load and is not reported. */
 const LAG_MIN_MS = 100
 
 /**
- * How late this process's timers are, whether or not the protocol had something to do meanwhile.
- * A stall between two deadlines of the protocol would be unseen otherwise, and its pings would be late.
+ * Measures event loop lag with a periodic timer. The protocol only notices stalls that overlap one of its own
+ * deadlines, so it would miss the others.
  */
 export class LagMeter {
   readonly #clock: Clock

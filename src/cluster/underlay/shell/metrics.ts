@@ -4,7 +4,7 @@ import type { ShellCounters } from './counters.ts'
 
 const STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
 
-/** Gives all figures of the underlay. */
+/** Reports the underlay's metrics. */
 export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: MetricSink): void {
   collectHosts(core, sink)
   collectTraffic(core, sink)
@@ -15,52 +15,102 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
   const { counters } = core
   const states = core.members().map(shownState)
   for (const state of STATES) {
-    // This host is alive to itself.
+    // The member list excludes this node, which counts as alive.
     const count = states.filter((other) => other === state).length + (state === 'alive' ? 1 : 0)
-    sink.gauge('flockmq_cluster_hosts', 'Hosts of the cluster as this one sees them, with itself.', count, { state })
+    sink.gauge('flockmq_cluster_hosts', 'Cluster members by state, as seen by this node and including it.', count, {
+      state,
+    })
   }
-  sink.gauge('flockmq_cluster_member', '1 while this host is in a cluster.', core.cluster === null ? 0 : 1)
+  sink.gauge(
+    'flockmq_cluster_member',
+    '1 if this node has joined a cluster, otherwise 0.',
+    core.cluster === null ? 0 : 1,
+  )
   sink.gauge(
     'flockmq_cluster_health_score',
-    'How slow this host finds itself: 0 is well, 7 is worst.',
+    'Lifeguard local health score, from 0 (healthy) to 7 (this node is slow or loses packets).',
     core.healthScore,
   )
-  sink.gauge('flockmq_cluster_gossip_queue', 'News that are still passed on.', core.gossipQueued)
+  sink.gauge('flockmq_cluster_gossip_queue', 'Membership updates that are queued for gossip.', core.gossipQueued)
   for (const [state, value] of [
     ['suspect', counters.suspected],
     ['dead', counters.died],
     ['stopped', counters.stopped],
     ['left', counters.left],
   ] as const) {
-    sink.counter('flockmq_cluster_state_changes_total', 'Hosts that entered this state.', value, { state })
+    sink.counter('flockmq_cluster_state_changes_total', 'State changes of other members, by new state.', value, {
+      state,
+    })
   }
-  sink.counter('flockmq_cluster_refutations_total', 'Accusations of this host that it refuted.', counters.refutations)
-  sink.counter('flockmq_cluster_stalls_total', 'Times that this process stood still.', counters.stalls)
-  sink.counter('flockmq_cluster_stall_seconds_total', 'How long it stood still in all.', counters.stallMs / 1_000)
+  sink.counter(
+    'flockmq_cluster_refutations_total',
+    'Reports that this node is suspect or dead that it refuted.',
+    counters.refutations,
+  )
+  sink.counter(
+    'flockmq_cluster_stalls_total',
+    'Stalls of this process that delayed the membership protocol.',
+    counters.stalls,
+  )
+  sink.counter(
+    'flockmq_cluster_stall_seconds_total',
+    'Total duration of those stalls of this process.',
+    counters.stallMs / 1_000,
+  )
 }
 
 function collectTraffic(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  sink.histogram('flockmq_cluster_probe_seconds', 'From ping to ack, of direct probes.', counters.probeSeconds)
-  sink.counter('flockmq_cluster_probes_total', 'Probes of other hosts.', counters.probes)
-  sink.counter('flockmq_cluster_probes_failed_total', 'Probes without any answer.', counters.probesFailed)
-  sink.counter('flockmq_cluster_probes_indirect_total', 'Pings that others were asked for.', counters.indirectProbes)
-  sink.counter('flockmq_cluster_probes_tcp_total', 'Probes answered over TCP only.', counters.probesByTcp)
+  sink.histogram('flockmq_cluster_probe_seconds', 'Round-trip time of direct probes.', counters.probeSeconds)
+  sink.counter('flockmq_cluster_probes_total', 'Probes sent to other members.', counters.probes)
+  sink.counter(
+    'flockmq_cluster_probes_failed_total',
+    'Probes that got no direct, indirect or TCP acknowledgement.',
+    counters.probesFailed,
+  )
+  sink.counter(
+    'flockmq_cluster_probes_indirect_total',
+    'Indirect probe requests sent to other members.',
+    counters.indirectProbes,
+  )
+  sink.counter(
+    'flockmq_cluster_probes_tcp_total',
+    'Probes acknowledged only over TCP, which suggests that UDP is blocked.',
+    counters.probesByTcp,
+  )
   for (const [transport, direction, value] of [
     ['udp', 'sent', counters.datagramBytesSent],
     ['udp', 'received', counters.datagramBytesReceived],
     ['tcp', 'sent', counters.exchangeBytesSent],
     ['tcp', 'received', counters.exchangeBytesReceived],
   ] as const) {
-    const help = 'Gossip, probes and payloads, before encryption.'
+    const help = 'Bytes of gossip, probes and overlay payloads, before encryption.'
     sink.counter('flockmq_cluster_gossip_bytes_total', help, value, { transport, direction })
   }
-  sink.counter('flockmq_cluster_datagrams_total', 'Datagrams.', counters.datagramsSent, { direction: 'sent' })
-  sink.counter('flockmq_cluster_datagrams_total', 'Datagrams.', counters.datagramsReceived, { direction: 'received' })
-  sink.counter('flockmq_cluster_exchanges_total', 'TCP exchanges begun.', counters.exchangesOpened)
-  sink.counter('flockmq_cluster_exchanges_failed_total', 'TCP exchanges without an answer.', counters.exchangesFailed)
-  sink.counter('flockmq_cluster_payloads_total', 'Payloads.', counters.payloadsSent, { direction: 'sent' })
-  sink.counter('flockmq_cluster_payloads_total', 'Payloads.', counters.payloadsReceived, { direction: 'received' })
+  sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', counters.datagramsSent, {
+    direction: 'sent',
+  })
+  sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', counters.datagramsReceived, {
+    direction: 'received',
+  })
+  sink.counter('flockmq_cluster_exchanges_total', 'Gossip exchanges started over TCP.', counters.exchangesOpened)
+  sink.counter(
+    'flockmq_cluster_exchanges_failed_total',
+    'Gossip exchanges over TCP that got no response.',
+    counters.exchangesFailed,
+  )
+  sink.counter(
+    'flockmq_cluster_payloads_total',
+    'Overlay payloads carried by gossip, by direction.',
+    counters.payloadsSent,
+    { direction: 'sent' },
+  )
+  sink.counter(
+    'flockmq_cluster_payloads_total',
+    'Overlay payloads carried by gossip, by direction.',
+    counters.payloadsReceived,
+    { direction: 'received' },
+  )
 }
 
 function collectRefusals(core: Underlay, shell: ShellCounters, sink: MetricSink): void {
@@ -77,7 +127,12 @@ function collectRefusals(core: Underlay, shell: ShellCounters, sink: MetricSink)
     ['foreign-cluster', counters.foreignCluster],
     ['unknown-message', counters.unknownMessages],
   ] as const) {
-    sink.counter('flockmq_cluster_packets_refused_total', 'Packets that were not used.', value, { reason })
+    sink.counter(
+      'flockmq_cluster_packets_refused_total',
+      'Gossip packets and messages that were dropped, by reason.',
+      value,
+      { reason },
+    )
   }
   for (const [what, value] of [
     ['host', counters.hostsRefused],
@@ -90,6 +145,11 @@ function collectRefusals(core: Underlay, shell: ShellCounters, sink: MetricSink)
     ['send', shell.sendFailures],
     ['lookup', shell.lookupsFailed],
   ] as const) {
-    sink.counter('flockmq_cluster_refused_total', 'What was not done for a limit or a failure.', value, { what })
+    sink.counter(
+      'flockmq_cluster_refused_total',
+      'Membership operations that failed or were refused at a limit, by kind.',
+      value,
+      { what },
+    )
   }
 }

@@ -3,12 +3,12 @@ import { createServer, isIP, type Server } from 'node:net'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Endpoint } from './addresses.ts'
 
-/** Datagrams wait here while the process stands still; the kernel may allow less. */
+/** Size of the UDP receive buffer, which holds datagrams while the process is stalled. The kernel may grant less. */
 const RECEIVE_BYTES = 1_048_576
-/** Of a port that is free for TCP and taken for UDP. */
+/** Attempts to find a port that is free for both TCP and UDP, if the configured port is 0. */
 const ATTEMPTS_MAX = 20
 
-/** One port, UDP and TCP. */
+/** A UDP socket and a TCP server on the same port. */
 export interface Sockets {
   ip: string
   port: number
@@ -16,7 +16,7 @@ export interface Sockets {
   tcp: Server
 }
 
-/** Listens on an IP address; port 0: on any that is free for both. */
+/** Binds UDP and TCP to the same port. Port 0 picks one that is free for both. */
 export async function bindSockets(ip: string, port: number): Promise<Sockets> {
   for (let attempt = 1; ; attempt++) {
     const tcp = await listen(ip, port)
@@ -37,7 +37,7 @@ function listen(ip: string, port: number): Promise<Server> {
     server.once('error', (cause) => reject(bindError('TCP', ip, port, cause)))
     server.listen({ host: ip, port, exclusive: true }, () => {
       server.removeAllListeners('error')
-      // Such as too many open files: the others try again.
+      // Ignore accept errors such as EMFILE. Peers retry.
       server.on('error', () => {})
       resolve(server)
     })
@@ -53,7 +53,7 @@ function bind(ip: string, port: number): Promise<UdpSocket> {
     })
     socket.bind({ address: ip, port, exclusive: true }, () => {
       socket.removeAllListeners('error')
-      // Of one datagram, such as a port that nobody listens on: the loss of it is normal.
+      // Ignore errors for single datagrams, such as an unreachable port. The protocol tolerates loss.
       socket.on('error', () => {})
       resolve(socket)
     })
@@ -71,7 +71,7 @@ function bindError(what: string, ip: string, port: number, cause: unknown): Brok
   return new BrokerError('UNAVAILABLE', `Cannot listen on ${ip} port ${port} (${what}): ${advice}`, { cause })
 }
 
-/** A socket of IPv6 sends to IPv4 by mapped addresses. */
+/** Sends a datagram. An IPv6 socket reaches IPv4 peers through IPv4-mapped addresses. */
 export function sendDatagram(sockets: Sockets, to: Endpoint, bytes: Uint8Array, failed: () => void): void {
   const mapped = isIP(sockets.ip) === 6 && isIP(to.host) === 4
   sockets.udp.send(bytes, to.port, mapped ? `::ffff:${to.host}` : to.host, (error) => {

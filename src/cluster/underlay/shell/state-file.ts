@@ -7,16 +7,17 @@ import { type Address, type ClusterId, type ClusterIdentity, isAddress, type Per
 
 const FORMAT = 1
 
-/** What must survive a restart. */
+/** The membership state that must survive a restart. */
 export interface SavedState extends Persistent {
   clusterName: string
-  /** This host left its cluster for ever: its id is not to be used again. */
+  /** True if the node has left its cluster permanently. Its id must not be used again. */
   left: boolean
 }
 
 /**
- * One small JSON file, written beside and renamed, so that a crash leaves the old or the new one. A cluster's id is on
- * the disk before the call returns; the rest is written behind.
+ * Stores the membership state in a small JSON file. Each write goes to a temporary file that is then renamed, so a
+ * crash leaves either the old or the new state. A new cluster id is written synchronously, and other changes in the
+ * background.
  */
 export class StateFile {
   readonly #path: string
@@ -27,7 +28,9 @@ export class StateFile {
     this.#path = path
   }
 
-  /** Null: there is none yet. Throws where it cannot be read: a cluster's id is not to be lost in silence. */
+  /**
+   * Returns null if the file does not exist. Throws if it is unreadable, so that the cluster id is never lost silently.
+   */
   read(): SavedState | null {
     let text: string
     try {
@@ -40,11 +43,11 @@ export class StateFile {
     if (state !== null) return state
     throw new BrokerError(
       'STORAGE_FAILED',
-      `Cannot use "${this.#path}": it is damaged or of a newer version; restore it, or start with an empty data folder`,
+      `Cannot use "${this.#path}": it is damaged or from a newer version; restore it, or start with an empty data directory`,
     )
   }
 
-  /** On the disk when this returns. */
+  /** Writes the state synchronously and durably. */
   writeNow(state: SavedState): void {
     this.#version++
     const file = `${this.#path}.now`
@@ -63,13 +66,13 @@ export class StateFile {
     }
   }
 
-  /** On the disk soon, unless something newer is; never before what was written earlier. */
+  /** Writes the state in the background. Writes happen in order, and one that has been superseded is skipped. */
   writeSoon(state: SavedState, failed: (error: Error) => void): void {
     const version = ++this.#version
     this.#writing = this.#writing.then(() => this.#writeBehind(state, version)).catch(failed)
   }
 
-  /** Until all that was asked for is on the disk. */
+  /** Resolves when all background writes have finished. */
   async settled(): Promise<void> {
     await this.#writing
   }
@@ -110,7 +113,7 @@ function parseState(text: string): SavedState | null {
   return { clusterName, incarnation: incarnation as number, cluster, peers: known, left: left === true }
 }
 
-/** Undefined: damaged. */
+/** Returns undefined if the content is invalid. */
 function parseCluster(content: unknown): ClusterIdentity | null | undefined {
   if (content === null) return null
   const { id, formedAtMs, lonely, founding } = (content ?? {}) as { [key: string]: unknown }

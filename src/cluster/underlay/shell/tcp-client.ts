@@ -5,7 +5,7 @@ import { FrameReader, frameOf } from './frames.ts'
 
 export interface OutgoingExchange {
   to: Endpoint
-  /** Sealed. */
+  /** The request, already encrypted. */
   bytes: Uint8Array
   answered: boolean
   timeoutMs: number
@@ -14,14 +14,14 @@ export interface OutgoingExchange {
 export interface ExchangeClientOptions {
   clock: Clock
   frameBytesMax: number
-  /** From which address; undefined: the kernel chooses. */
+  /** The source address to bind. If undefined, the kernel chooses. */
   localAddress: string | undefined
 }
 
-/** Connections out at the same time. */
+/** Maximum number of concurrent outgoing connections. */
 export const EXCHANGES_MAX = 64
 
-/** One connection for each exchange: a frame out, a frame back where one is wanted. */
+/** The client side of gossip over TCP. Each exchange opens a connection, sends one frame, and optionally reads one. */
 export class ExchangeClient {
   readonly #options: ExchangeClientOptions
   readonly #sockets = new Set<Socket>()
@@ -31,8 +31,8 @@ export class ExchangeClient {
   }
 
   /**
-   * Calls back once: with the answer, with null where it failed, took too long, or was not wanted. False: there are too
-   * many under way, and nothing is called.
+   * Starts an exchange and calls `ended` once: with the response, or with null after a failure, a timeout or if none
+   * was expected. Returns false, without calling it, if too many exchanges are in flight.
    */
   begin(exchange: OutgoingExchange, ended: (bytes: Buffer | null | 'oversized') => void): boolean {
     if (this.#sockets.size >= EXCHANGES_MAX) return false

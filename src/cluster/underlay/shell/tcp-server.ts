@@ -6,30 +6,30 @@ import { FrameReader, frameOf } from './frames.ts'
 export interface ExchangeServerOptions {
   clock: Clock
   counters: ShellCounters
-  /** The longest frame, sealed. */
+  /** Maximum size of an encrypted frame. */
   frameBytesMax: number
-  /** A frame came: answer it under its number, later or at once. */
+  /** Called for each request frame. Respond, now or later, by calling `answer` with the same `request` number. */
   onFrame: (request: number, bytes: Buffer, from: Socket) => void
 }
 
 export const CONNECTIONS_MAX = 64
-/** Of one address, so that one machine alone does not take all. */
+/** Limit per remote address, so that one machine cannot occupy all connections. */
 export const CONNECTIONS_PER_ADDRESS_MAX = 16
-/** Held for frames that are not complete, over all connections. */
+/** Limit on the bytes buffered for incomplete frames, across all connections. */
 const HELD_BYTES_MAX = 16 * 1_048_576
-/** From the connection's begin to its end. */
+/** Maximum lifetime of a connection. */
 const CONNECTION_MS = 10_000
 
 interface Connection {
   address: string
-  /** For a frame that is not complete. */
+  /** Bytes buffered for the incomplete frame. */
   heldBytes: number
   cancel: () => void
 }
 
 /**
- * Takes one frame from each connection and gives one back. Bounded in connections, in bytes and in time; whatever
- * comes, nothing is thrown.
+ * The server side of gossip over TCP. It reads one frame from each connection and writes one response. Connections,
+ * memory and time are bounded, and no input makes it throw.
  */
 export class ExchangeServer {
   readonly #options: ExchangeServerOptions
@@ -46,7 +46,7 @@ export class ExchangeServer {
     return this.#sockets.size
   }
 
-  /** Null: there is no answer. */
+  /** Sends the response and closes the connection. If `bytes` is null, only closes it. */
   answer(request: number, bytes: Uint8Array | null): void {
     const socket = this.#requests.get(request)
     if (socket === undefined) return

@@ -8,15 +8,15 @@ import { type RemoteInfo, type Sockets, sendDatagram } from './sockets.ts'
 import { ExchangeClient } from './tcp-client.ts'
 import { ExchangeServer } from './tcp-server.ts'
 
-/** Of one datagram, sealed: it fits into every link's packets. */
+/** Maximum size of an encrypted datagram, chosen to stay below common MTUs. */
 export const DATAGRAM_BYTES_MAX = 1_400
 const SEALED_FRAME_BYTES_MAX = FRAME_BYTES_MAX + SEAL_BYTES
 
-/** What came, opened. `from` is whom to name where it is refused. */
+/** Callbacks for decrypted packets. `from` identifies the sender in log messages. */
 export interface TransportHandlers {
   datagram(from: Address, bytes: Uint8Array): void
   request(request: number, bytes: Uint8Array, from: string): void
-  /** Null: it failed. */
+  /** Called with the response to a TCP exchange, or with null if it failed. */
   exchanged(exchange: number, bytes: Uint8Array | null): void
   refused(fault: EnvelopeFault, from: string): void
 }
@@ -29,7 +29,10 @@ export interface TransportOptions {
   handlers: TransportHandlers
 }
 
-/** Packets in and out of one port: sealed, opened, bounded, and counted where they are refused. */
+/**
+ * Sends and receives gossip packets over UDP and TCP on one port. It encrypts, decrypts, enforces size limits and
+ * counts rejections.
+ */
 export class Transport {
   /** Replaced when the secrets change. */
   envelope: Envelope
@@ -58,7 +61,7 @@ export class Transport {
     const failed = () => {
       this.#counters.sendFailures++
     }
-    // A packet may carry what only looks like an address.
+    // Addresses from packets are only checked loosely, so this one may not be a valid IP address.
     if (isIP(endpoint.host) === 0) failed()
     else sendDatagram(this.#sockets, endpoint, this.envelope.seal(bytes, 'datagram'), failed)
   }
@@ -75,7 +78,7 @@ export class Transport {
     const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs }
     if (isIP(endpoint.host) !== 0 && this.#client.begin(outgoing, ended)) return
     this.#counters.exchangesRefused++
-    // Later, as every other end: the caller is in the middle of its effects.
+    // Report the failure asynchronously, because the caller is still performing the effects of a step.
     queueMicrotask(() => ended(null))
   }
 
@@ -95,7 +98,7 @@ export class Transport {
   }
 
   #onDatagram(bytes: Buffer, info: RemoteInfo): void {
-    // Nobody can answer to that port.
+    // Source port 0 cannot be replied to.
     if (this.#closed || info.port === 0) return
     if (bytes.length > DATAGRAM_BYTES_MAX) {
       this.#counters.oversized++
