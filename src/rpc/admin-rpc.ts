@@ -2,13 +2,13 @@ import { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from './index.ts'
 
-/** What one node asks another; a later version may ask more, and `more` by the question. */
+/** An administrative request to one node. `ask` names the operation, and the other fields are its arguments. */
 export interface Question {
   ask: string
   readonly [more: string]: unknown
 }
 
-export type Answerer = (question: Question) => object | Promise<object>
+export type Answerer = (request: Question) => object | Promise<object>
 
 const CONTROL: RequestChannel<Question, object> = {
   type: 'request',
@@ -20,63 +20,68 @@ const CONTROL: RequestChannel<Question, object> = {
 }
 const DEADLINE_MS = 3_000
 
-/** Questions of operators to one node of the cluster, whichever node they are put to. */
+/**
+ * Sends administrative requests to any node and dispatches incoming ones, so that an operator can use any node's API
+ * for the whole cluster.
+ */
 export class Control {
   readonly #peers: Peers
-  readonly #answerers = new Map<string, Answerer>()
-  /** Null: this node starts or stops. */
+  readonly #handlers = new Map<string, Answerer>()
+  /** Produces this node's status. Null while the node is starting or stopping. */
   #status: (() => object) | null = null
 
   constructor(peers: Peers) {
     this.#peers = peers
-    this.#answerers.set('status', () => this.#status!())
-    peers.handleRequests(CONTROL, (question, call) => this.#answer(question, call))
+    this.#handlers.set('status', () => this.#status!())
+    peers.handleRequests(CONTROL, (request, call) => this.#dispatch(request, call))
   }
 
-  /** From now on this node answers; null: it answers no more. */
+  /** Starts serving requests, or stops serving them if `status` is null. */
   serve(status: (() => object) | null): void {
     this.#status = status
   }
 
-  /** Who answers a question of that name. */
-  handle(ask: string, answerer: Answerer): void {
-    this.#answerers.set(ask, answerer)
+  /** Registers the handler for an operation. */
+  handle(ask: string, handler: Answerer): void {
+    this.#handlers.set(ask, handler)
   }
 
   statusOf(node: HostId): Promise<object> {
     return this.ask(node, { ask: 'status' })
   }
 
-  ask(node: HostId, question: Question, deadlineMs = DEADLINE_MS): Promise<object> {
+  ask(node: HostId, request: Question, deadlineMs = DEADLINE_MS): Promise<object> {
     return new Promise((resolve, reject) => {
-      this.#peers.request(node, CONTROL, question, { deadlineMs }, (error, answer) => {
+      this.#peers.request(node, CONTROL, request, { deadlineMs }, (error, answer) => {
         if (error !== null) reject(error)
         else resolve(answer!)
       })
     })
   }
 
-  #answer(question: Question | null, call: IncomingCall<object>): void {
-    const answerer = this.#answerers.get(question?.ask ?? '')
-    if (question === null || answerer === undefined) {
-      return call.fail(new BrokerError('INVALID_ARGUMENT', 'Cannot answer: this version knows no such question'))
+  #dispatch(request: Question | null, call: IncomingCall<object>): void {
+    const handler = this.#handlers.get(request?.ask ?? '')
+    if (request === null || handler === undefined) {
+      return call.fail(
+        new BrokerError('INVALID_ARGUMENT', 'Cannot handle the request: this version does not support the operation'),
+      )
     }
     if (this.#status === null) {
-      return call.fail(new BrokerError('UNAVAILABLE', 'Cannot answer: the node starts or stops'))
+      return call.fail(new BrokerError('UNAVAILABLE', 'Cannot handle the request: the node is starting or stopping'))
     }
-    answered(answerer, question).then(
+    runHandler(handler, request).then(
       (answer) => call.answer(answer),
-      (error: unknown) => call.fail(expected(error)),
+      (error: unknown) => call.fail(toBrokerError(error)),
     )
   }
 }
 
-async function answered(answerer: Answerer, question: Question): Promise<object> {
-  return await answerer(question)
+async function runHandler(handler: Answerer, request: Question): Promise<object> {
+  return await handler(request)
 }
 
-/** What another node asks must not end this process. */
-function expected(error: unknown): BrokerError {
+/** Converts any error to a BrokerError, so that a request from another node cannot crash this process. */
+function toBrokerError(error: unknown): BrokerError {
   if (error instanceof BrokerError) return error
-  return new BrokerError('UNAVAILABLE', `Cannot answer: ${(error as Error).message}`, { cause: error })
+  return new BrokerError('UNAVAILABLE', `Cannot handle the request: ${(error as Error).message}`, { cause: error })
 }

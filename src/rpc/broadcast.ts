@@ -4,9 +4,9 @@ import type { Member } from '../cluster/member-list.ts'
 import { shownState } from '../cluster/underlay/index.ts'
 import type { Control, Question } from './admin-rpc.ts'
 
-/** A node that was asked and did not answer. */
+/** A node that did not respond to a broadcast request. */
 export interface SilentNode {
-  /** Its name. */
+  /** The node's name. */
   node: string
   error: string
 }
@@ -17,47 +17,47 @@ export interface Answers<Answer> {
 }
 
 export interface AskOptions {
-  /** Of all these nodes this one alone; null: all. */
+  /** Restricts the request to this node. Null means all nodes. */
   only?: HostId | null
-  /** Operators wait for the slowest: a node that hangs is named instead. Default 1,500. */
+  /** How long to wait for each node before reporting it as unreachable. Default: 1,500. */
   deadlineMs?: number
 }
 
-/** Puts questions to all nodes, or those with a role, this one among them. */
+/** Sends an administrative request to all nodes, or to all with a given role, including this node. */
 export class Everywhere {
   readonly #control: Control
   readonly #members: () => readonly Member[]
   readonly #role: string | null
 
-  /** @param role null: nodes need none */
+  /** @param role the role that target nodes must have, or null for all nodes */
   constructor(control: Control, members: () => readonly Member[], role: string | null) {
     this.#control = control
     this.#members = members
     this.#role = role
   }
 
-  /** This node. */
+  /** The id of the local node. */
   get self(): HostId {
     return this.#members().find(({ self }) => self)!.id
   }
 
-  /** Those that can be asked. */
+  /** Returns the target nodes that are not dead. */
   alive(): HostId[] {
-    return this.#asked()
+    return this.#targets()
       .filter(({ state }) => state !== 'dead')
       .map(({ id }) => id)
   }
 
-  /** Who fails is among the silent. */
-  async ask<Answer extends object>(question: Question, options: AskOptions = {}): Promise<Answers<Answer>> {
+  /** Sends the request to the target nodes in parallel. Nodes that fail or time out are listed in `silent`. */
+  async ask<Answer extends object>(request: Question, options: AskOptions = {}): Promise<Answers<Answer>> {
     const { only = null, deadlineMs = 1_500 } = options
     const found: Answers<Answer> = { answers: [], silent: [] }
-    const asked = this.#asked().filter(({ id }) => only === null || id === only)
+    const targets = this.#targets().filter(({ id }) => only === null || id === only)
     await Promise.all(
-      asked.map(async (node) => {
+      targets.map(async (node) => {
         try {
           if (node.state === 'dead') throw new BrokerError('UNAVAILABLE', `it is ${shownState(node)}`)
-          found.answers.push({ node, answer: (await this.#control.ask(node.id, question, deadlineMs)) as Answer })
+          found.answers.push({ node, answer: (await this.#control.ask(node.id, request, deadlineMs)) as Answer })
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
           found.silent.push({ node: node.name, error: error.message.replaceAll(node.id, node.name) })
@@ -67,7 +67,7 @@ export class Everywhere {
     return found
   }
 
-  #asked(): Member[] {
+  #targets(): Member[] {
     const has = (roles: readonly string[]) => this.#role === null || roles.includes(this.#role)
     return this.#members().filter(({ state, roles }) => state !== 'left' && has(roles))
   }

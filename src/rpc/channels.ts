@@ -1,40 +1,40 @@
 /**
- * The numbers of the channels on the wire: never changed, never used for something else. Names only; what travels on
- * them is the business of the folder that declares the channel.
+ * The wire numbers of the channels. A number is never changed or reused. Each channel's payload is defined by the
+ * module that declares the channel.
  */
 export const CHANNEL = {
-  /** kv: the Raft messages of all groups of two stores. */
+  /** kv: Raft messages for all groups that two stores share. */
   raft: 1,
   /** kv: batches of commands for a range. */
   propose: 2,
-  /** kv: reads. */
+  /** kv: read queries for a range. */
   query: 3,
   /** kv: chunks of a range's snapshot. */
   snapshot: 4,
   /** kv: match leases and node leases. */
   lease: 5,
-  /** mqtt: messages for subscribers of another node. */
+  /** mqtt: messages for subscribers that are connected to another node. */
   deliver: 6,
   /** mqtt: the registry of transient clients. */
   clients: 7,
-  /** mqtt: a message for one member of a shared group of another node. */
+  /** mqtt: a message for one member of a shared subscription on another node. */
   group: 8,
-  /** Kept for dist, and not in use: matches for a node without leases of its own. */
+  /** Reserved for dist and unused: match requests from a node without match leases. */
   match: 9,
-  /** Kept for dist, and not in use: changes of routes for nodes without a replica. */
+  /** Reserved for dist and unused: route changes for nodes without a replica. */
   routeFeed: 10,
-  /** inbox: what is pushed to a session's node. */
+  /** inbox: messages pushed to the node that a session is connected to. */
   inboxFeed: 11,
-  /** retain: whether what another node was storing is stored. */
+  /** retain: waits until another node's pending retained writes are stored. */
   retained: 12,
-  /** inbox: what a session's node asks of a range's leader; QoS 0 for a session there. */
+  /** inbox: watch requests from a session's node to the range leader, and QoS 0 messages for that session. */
   inboxWatch: 14,
-  /** api: a question to one node of the cluster. */
+  /** api: an administrative request to one node. */
   control: 13,
-  /** plugin: what tenants use of their quotas on a node. */
+  /** tenants: each tenant's quota usage on a node. */
   quotas: 15,
-  /** kv: batches of commands that a majority has received, and not answered yet. */
+  /** kv: early acknowledgements for command batches that a quorum has received in memory. */
   received: 16,
-  /** rpc: cluster time. */
+  /** rpc: synchronization of cluster time. */
   clock: 17,
 } as const

@@ -1,52 +1,58 @@
 /**
- * What the layers above see of other nodes: typed channels, and one {@link Peers} to send on them.
+ * The RPC interface for the layers above: typed channels, and {@link Peers} to send on them.
  *
- * Everything on a message's path is batched: what is sent in one turn to one node travels in one frame. A call for this
- * very node is a direct call: nothing is encoded, and deadline, cancellation and errors are the same.
+ * Everything sent to one node in one event loop turn is batched into one frame per link. A call to the local node is
+ * not encoded, but has the same deadline, cancellation and error behaviour.
  */
 import type { BrokerError } from '../base/errors.ts'
 import type { HostId } from '../base/ids.ts'
 import type { MetricSource } from '../base/metrics.ts'
 
-/** Each has a connection of its own to each node, so that a snapshot cannot delay a heartbeat. */
+/** Each kind has its own connection to each node, so that a snapshot cannot delay a heartbeat. */
 export type LinkKind = 'raft' | 'deliveries' | 'bulk'
 
-/** How a value becomes bytes inside a frame. A value that goes to this very node is handed over as it is. */
+/** Encodes and decodes the values of a channel. Values sent to the local node bypass it. */
 export interface Codec<Value> {
-  /** What {@link write} will need, exactly. */
+  /** Returns the exact number of bytes that {@link write} produces. */
   bytes(value: Value): number
   write(target: Buffer, offset: number, value: Value): void
-  /** `source` is a view of a frame: what is kept for long is copied. May throw: the message is refused and counted. */
+  /**
+   * Decodes a value. `source` is a view into a frame, so copy bytes that are kept. If this throws, the message is
+   * dropped and counted.
+   */
   read(source: Buffer): Value
 }
 
 interface ChannelBase {
-  /** 1-255, the same on every node and for ever: see channels.ts. */
+  /** The wire number, from 1 to 255. It never changes. See channels.ts. */
   number: number
   /** For metrics and logs. */
   name: string
   kind: LinkKind
 }
 
-/** One-way messages. In order per (sender, kind); at most once; lost only with a report to `discarded`. */
+/**
+ * A channel for one-way messages. They arrive at most once, in order per sender and link kind. A possible loss is
+ * reported to `discarded`.
+ */
 export interface MessageChannel<Message> extends ChannelBase {
   type: 'message'
   message: Codec<Message>
 }
 
-/** Requests with one answer each. Sent in order; answers come in any order. */
+/** A channel for requests with one response each. Requests arrive in order, and responses in any order. */
 export interface RequestChannel<Request, Answer> extends ChannelBase {
   type: 'request'
   request: Codec<Request>
   answer: Codec<Answer>
   /**
-   * Its callers give up when a connection breaks, and ask anew: what was on its way then is not handed to the handler by the
-   * next connection. Default: it is.
+   * If true, requests that were in flight when a connection broke are dropped instead of being handled after the
+   * reconnect. Use it if callers retry by themselves when a link breaks. Default: false.
    */
   lapses?: boolean
 }
 
-/** A request whose answer is a stream of chunks, which comes as fast as the receiver grants credit. */
+/** A channel for requests whose response is a stream of chunks, with credit-based flow control. */
 export interface StreamChannel<Request, Chunk> extends ChannelBase {
   type: 'stream'
   request: Codec<Request>
@@ -54,88 +60,96 @@ export interface StreamChannel<Request, Chunk> extends ChannelBase {
 }
 
 export type DiscardReason =
-  /** The peer has started again, or is gone for good. What was sent may have arrived. */
+  /** The peer has restarted or was removed. The message may have arrived. */
   | 'incarnation-gone'
-  /** The peer has forgotten this link. What was sent may have arrived. */
+  /** The peer has lost the link's session. The message may have arrived. */
   | 'session-lost'
   /** This node is closing. */
   | 'closed'
 
-/** Why a message was not taken; `accepted`: it is in the link's buffer (or delivered, on this very node). */
+/**
+ * The result of `send`. `accepted` means that the message is buffered on the link, or was delivered if it is for the
+ * local node.
+ */
 export type SendResult = 'accepted' | 'buffer-full' | 'unknown-peer' | 'too-large' | 'closed'
 
 export interface MessageHandler<Message> {
-  /** Called in order for each message of a node. Answers at once: what it keeps, it bounds. */
+  /**
+   * Called for each message, in the order sent. There is no backpressure, so the handler must bound whatever it queues.
+   */
   received(from: HostId, message: Message): void
 }
 
 export interface DiscardObserver<Message> {
-  /** Was accepted by `send`, and is given up: it may have arrived, and is never sent again. */
+  /** Called for a message that `send` accepted and that will not be sent again. It may or may not have arrived. */
   discarded(to: HostId, message: Message, reason: DiscardReason): void
 }
 
 /**
- * `answer` is null where there is an `error`: TIMEOUT (deadline), UNAVAILABLE (peer gone, may have been applied),
- * OVERLOADED (never sent), CANCELLED, CLOSED, or what the handler failed with. Never called before `request` returns.
+ * Receives the response or an error, and is never called before `request` returns. The error is TIMEOUT, UNAVAILABLE
+ * (the peer is gone, and the request may have been applied), OVERLOADED (it was never sent), CANCELLED, CLOSED, or the
+ * handler's own error.
  */
 export type AnswerCallback<Answer> = (error: BrokerError | null, answer: Answer | null) => void
 
 export interface CallOptions {
-  /** From now, milliseconds; then TIMEOUT. The handler sees it, and is told when nobody waits any more. */
+  /**
+   * Time from now until the call fails with TIMEOUT. The handler can see the deadline, and is notified when it passes.
+   */
   deadlineMs: number
 }
 
-/** A request under way. */
+/** A request in flight. */
 export interface PendingCall {
-  /** The callback gets CANCELLED, and the handler is told. Does nothing after the answer. */
+  /** Fails the call with CANCELLED and notifies the handler. Does nothing once the call has completed. */
   cancel(): void
 }
 
-/** A request as its handler sees it; answered once, everything after that does nothing. */
+/** The handler's side of a request. Only the first `answer` or `fail` has an effect. */
 export interface IncomingCall<Answer> {
   readonly from: HostId
-  /** Monotonic milliseconds at which the caller gives up. */
+  /** The monotonic time at which the caller stops waiting. */
   readonly deadlineMs: number
-  /** True once nobody waits for the answer any more. */
+  /** True once the caller has cancelled, timed out or gone. */
   readonly cancelled: boolean
-  /** Set by a handler that wants to stop work when nobody waits any more. */
+  /** The handler may set this to be notified when the call is cancelled. */
   onCancel: (() => void) | null
   answer(value: Answer): void
-  /** The error arrives with its code, message and hint. */
+  /** Fails the call. The caller receives the error's code, message and hint. */
   fail(error: BrokerError): void
 }
 
 export type RequestHandler<Request, Answer> = (request: Request, call: IncomingCall<Answer>) => void
 
 export interface StreamOptions {
-  /** What may come before the first grant. At least one chunk always may. */
+  /** Initial credit in bytes. At least one chunk can always be sent. */
   creditBytes: number
-  /** Longest time without a chunk while credit is out; then TIMEOUT. */
+  /** The stream fails with TIMEOUT if no chunk arrives for this long while the sender has credit. */
   idleMs: number
 }
 
-/** Receives a stream. */
+/** The callbacks that receive a stream. */
 export interface StreamReceiver<Chunk> {
-  /** `bytes` is what to {@link StreamCall.grant} again once the chunk is dealt with. */
+  /** Called for each chunk. After processing it, pass `bytes` to {@link StreamCall.grant} to return the credit. */
   chunk(chunk: Chunk, bytes: number): void
-  /** The last call; null: the sender ended it, and everything arrived. */
+  /** Called once, last. A null error means that the stream ended normally and all chunks arrived. */
   ended(error: BrokerError | null): void
 }
 
-/** A stream under way, as its receiver holds it. */
+/** The receiver's handle on an open stream. */
 export interface StreamCall {
   grant(bytes: number): void
   cancel(): void
 }
 
-/** A stream as its handler sees it. */
+/** The handler's side of a stream. */
 export interface StreamSink<Chunk> {
   readonly from: HostId
   readonly cancelled: boolean
   onCancel: (() => void) | null
   /** Called when {@link ready} has become true again. */
   onReady: (() => void) | null
-  /** True while there is credit and room: write only then. */
+  /** True while there is credit and buffer space. Write only while it is true. */
   readonly ready: boolean
   write(chunk: Chunk): void
   end(): void
@@ -144,26 +158,30 @@ export interface StreamSink<Chunk> {
 
 export type StreamHandler<Request, Chunk> = (request: Request, sink: StreamSink<Chunk>) => void
 
-/** Where a node is to be reached. */
+/** A node and its RPC address. */
 export interface PeerAddress {
   node: HostId
-  /** `host:port` of its rpc listener; an IPv6 host in brackets. */
+  /** `host:port` of the RPC listener, with an IPv6 address in brackets. */
   address: string
 }
 
 export type LinkState =
-  /** Nothing was sent yet. */
+  /** Nothing has been sent yet, so there is no connection. */
   | 'idle'
   | 'connecting'
   | 'open'
-  /** Between two attempts. */
+  /** Backing off before the next connection attempt. */
   | 'waiting'
-  /** The peer does not accept this node (secret, cluster, stale incarnation). Tried again all the same. */
+  /**
+   * The handshake was refused, for example for a wrong secret or cluster or a stale incarnation. It is still retried.
+   */
   | 'refused'
 
-/** How the wall clocks of other nodes go with this one's, as links compare them when they open. */
+/** The clock differences between this node and its peers. */
 export interface PeerClocks {
-  /** Nodes that no link opens to or from, since the clocks are too far apart: so much theirs is ahead, in ms; negative: behind. */
+  /**
+   * Nodes whose links are refused because of clock skew, with how far their clock is ahead in ms (negative if behind).
+   */
   readonly apart: ReadonlyMap<HostId, number>
   /** Linked nodes whose wall clock differs from this node's by more than a minute: how far it is ahead, in ms. */
   readonly skewed: ReadonlyMap<HostId, number>
@@ -172,38 +190,38 @@ export interface PeerClocks {
    * takes one or two round trips, and at most 200 ms. Null where there is no such node.
    */
   propagate(): Promise<void> | null
-  /** Tells when {@link apart} names others than before. The returned function ends it. */
+  /** Calls `listener` when a node is added to or removed from {@link apart}. Returns a function that removes it. */
   watch(listener: () => void): () => void
 }
 
-/** The other nodes. One for each process. */
+/** Sends to and receives from all other nodes. There is one instance per process. */
 export interface Peers extends MetricSource {
-  /** This very node. */
+  /** The id of the local node. */
   readonly node: HostId
   readonly clocks: PeerClocks
 
-  /** From now on this node is known, at this address. Idempotent; a new address is used from the next attempt on. */
+  /** Registers a peer or updates its address. Idempotent. A new address applies from the next connection attempt. */
   join(peer: PeerAddress): void
-  /** This node is gone: what waits for it is discarded and reported. It may come back, and is to be joined again. */
+  /** Removes a peer, and discards and reports everything queued for it. It can be registered again with `join`. */
   forget(node: HostId): void
-  /** This node id was decommissioned: forgotten, and never let in again. */
+  /** Removes a decommissioned peer and refuses all future links with its id. */
   ban(node: HostId): void
-  /** A hint that the node may be reached again: waiting links try at once, open ones show that they are alive. */
+  /** Hints that a peer may be reachable again. Waiting links reconnect immediately, and open links send a ping. */
   alive(node: HostId): void
 
-  /** One handler per channel, before the first message can come. */
+  /** Registers the only handler of a channel. Call it before the first message can arrive. */
   handleMessages<Message>(channel: MessageChannel<Message>, handler: MessageHandler<Message>): void
   handleRequests<Request, Answer>(
     channel: RequestChannel<Request, Answer>,
     handler: RequestHandler<Request, Answer>,
   ): void
   handleStreams<Request, Chunk>(channel: StreamChannel<Request, Chunk>, handler: StreamHandler<Request, Chunk>): void
-  /** Whoever wants to know of accepted messages that were given up. Without one they are only counted. */
+  /** Registers an observer for accepted messages that are later discarded. Without one, they are only counted. */
   observeDiscards<Message>(channel: MessageChannel<Message>, observer: DiscardObserver<Message>): void
 
-  /** Hot: allocates nothing but room in the frame that leaves at the end of this turn. */
+  /** Writes a message into the frame that is sent at the end of this turn. Hot path: it allocates nothing else. */
   send<Message>(to: HostId, channel: MessageChannel<Message>, message: Message): SendResult
-  /** Calls back once, right before the frames of this turn leave: for whoever gathers small things into one message. */
+  /** Calls `callback` once, just before this turn's frames are sent. Use it to flush a batch as one message. */
   beforeFrames(callback: () => void): void
   request<Request, Answer>(
     to: HostId,
@@ -220,7 +238,7 @@ export interface Peers extends MetricSource {
     receiver: StreamReceiver<Chunk>,
   ): StreamCall
 
-  /** Bytes that wait for an acknowledgement of the peer; to slow down before `buffer-full`. */
+  /** Bytes that the peer has not acknowledged. Use it to apply backpressure before `send` returns `buffer-full`. */
   bufferedBytes(to: HostId, kind: LinkKind): number
   linkState(to: HostId, kind: LinkKind): LinkState
   /**
@@ -229,10 +247,14 @@ export interface Peers extends MetricSource {
    */
   refusesConnections(to: HostId): Promise<boolean>
   /**
-   * A caller has given up: where the link is held up it counts as broken, so that requests that {@link RequestChannel.lapses lapse}
-   * are not carried out when the way is free again. Nothing else on the link is lost.
+   * Call this after abandoning a request. If the link is stalled, its connection is reset, so that requests on channels
+   * with {@link RequestChannel.lapses lapses} are not executed when the network recovers. Other messages on the link
+   * are resent as usual.
    */
   lapse(to: HostId, kind: LinkKind): void
-  /** Tells when a link opens or breaks: a broken one to a leader's node is a reason to look for another leader. */
+  /**
+   * Calls `watcher` whenever a link changes state, so that a caller can look for a new leader, for example. Returns a
+   * function that removes it.
+   */
   watchLinks(watcher: (node: HostId, kind: LinkKind, state: LinkState) => void): () => void
 }

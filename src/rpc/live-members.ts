@@ -4,8 +4,8 @@ import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import type { PeerClocks } from './index.ts'
 
 /**
- * Tells the nodes that live and have `role`, this one too where it has it, now and at each change: in the same order
- * everywhere. One whose clock is too far off is as good as dead: nothing is exchanged with it. The returned function ends it.
+ * Calls `listener` with the sorted ids of the live nodes that have `role`, including this one, now and after each
+ * change. Nodes whose links are refused for clock skew are left out. Returns a function that stops watching.
  */
 export function watchAlive(
   underlay: UnderlayPort,
@@ -13,18 +13,18 @@ export function watchAlive(
   role: string,
   listener: (nodes: readonly HostId[]) => void,
 ): () => void {
-  let told: string | null = null
-  const tell = () => {
+  let lastReported: string | null = null
+  const report = () => {
     const living = livingHosts(underlay).filter(
       (host) => identityOf(host).roles.includes(role) && !clocks.apart.has(host.id),
     )
     const nodes = living.map(({ id }) => id).sort()
-    if (told === nodes.join()) return
-    told = nodes.join()
+    if (lastReported === nodes.join()) return
+    lastReported = nodes.join()
     listener(nodes)
   }
-  tell()
-  const ends = [underlay.on(tell), clocks.watch(tell)]
+  report()
+  const ends = [underlay.on(report), clocks.watch(report)]
   return () => {
     for (const end of ends) end()
   }

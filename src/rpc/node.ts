@@ -11,41 +11,46 @@ import { LinkedPeers } from './peers/peers.ts'
 export interface RpcOptions {
   cluster: string
   node: HostId
-  /** Of this life of the node: a later one has a higher number. */
+  /** This node's incarnation, which is higher after each restart. */
   incarnation: number
   host: string
-  /** 0 takes any free one. */
+  /** 0 picks a free port. */
   port: number
-  /** The first one proves, all are accepted. Empty: peers are known by certificate, or not at all. */
+  /**
+   * The cluster secrets. The first signs, and all verify. If empty, peers are authenticated by certificate or not at
+   * all.
+   */
   secrets: readonly string[]
   tls: TlsOptions | null
   clock: Clock
-  /** Kept equal to that of the other nodes. */
+  /** The cluster clock to synchronize with the other nodes. */
   clusterClock?: ClusterClock
   random: Random
   log: Logger
+  /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
+  hasStopped?: ((node: HostId) => boolean) | undefined
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
 }
 
-/** The rpc of one node: its port and its links. */
+/** A node's RPC endpoint: its listener and its links to other nodes. */
 export interface Rpc {
   readonly peers: Peers
   readonly port: number
-  /** What the health service says; false until told. */
+  /** Sets the status that the gRPC health service reports. Initially false. */
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
   useTls(tls: TlsOptions): void
-  /** Refuses new calls and waits for those under way, up to `msMax`. */
+  /** Rejects new calls, and waits up to `msMax` for those in flight. */
   drain(msMax: number): Promise<void>
   close(): void
 }
 
-/** Those of proto/. */
+/** The gRPC services defined in proto/. */
 export const SERVICES = ['flockmq.link.v1.Link', 'grpc.health.v1.Health', 'grpc.reflection.v1.ServerReflection']
 const DRAIN_STEP_MS = 10
 
-/** gRPC is loaded only here: the command line needs none of it. */
+/** Opens the RPC port. gRPC is imported lazily here, so that CLI commands do not load it. */
 export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const grpc = await import('./grpc/index.ts')
   const { secrets, tls, clock } = options

@@ -3,13 +3,13 @@ import { assert } from '../../base/assert.ts'
 import { type Authenticator, NONCE_BYTES } from '../link/core/index.ts'
 
 /**
- * Proofs by the cluster's secrets: the first makes them, any of them accepts them, so that a secret is changed without
- * downtime (add the new one behind the old one on all nodes, then put it first, then take the old one away).
+ * Authenticates links with the cluster secrets. The first secret signs, and any of them verifies, which allows rotation
+ * without downtime: on all nodes, append the new secret, then move it to the front, then remove the old one.
  *
- * The secret itself never leaves: a key for links alone is derived from it, and only MACs over nonces are sent.
+ * The secret is never sent. A key is derived from it for links only, and only MACs over nonces go on the wire.
  */
 export function secretAuthenticator(secrets: readonly string[]): Authenticator {
-  assert(secrets.length > 0, 'There is a secret')
+  assert(secrets.length > 0, 'At least one secret is required')
   const keys = secrets.map((secret) => createHmac('sha256', secret).update('flockmq link key').digest())
   const mac = (key: Buffer, transcript: Buffer) => createHmac('sha256', key).update(transcript).digest()
   return {
@@ -23,7 +23,7 @@ export function secretAuthenticator(secrets: readonly string[]): Authenticator {
   }
 }
 
-/** For clusters whose peers are known by certificate, or that are explicitly insecure: nothing is proven here. */
+/** An authenticator that proves nothing, for clusters that use mutual TLS or are explicitly insecure. */
 export const openAuthenticator: Authenticator = {
   nonce: () => randomBytes(NONCE_BYTES),
   prove: () => Buffer.alloc(0),

@@ -1,16 +1,19 @@
 import type { ChannelOptions, MethodDefinition } from '@grpc/grpc-js'
 
-/** HTTP/2 never holds a link back: its own credit does. Strangers are read as fast as they send, and buffer nothing. */
+/**
+ * The HTTP/2 flow control window. It is large enough that only the link's own credit limits a sender. Data from
+ * unauthenticated peers is consumed as it arrives, so they cannot fill it.
+ */
 export const WINDOW_BYTES = 8 * 1024 * 1024
 
-/** A frame and its header, with room: nobody sends more at once, least of all before a handshake. */
+/** Maximum size of a gRPC message: one frame with its header, plus a margin. */
 const PACKET_BYTES_MAX = 128 * 1024
 
 const bytes = (value: Buffer) => value
 
 export type BytesMethod = MethodDefinition<Buffer, Buffer>
 
-/** A method of proto/ whose messages stay bytes: who serves it reads and writes them. */
+/** Defines a gRPC method whose messages are passed as raw bytes. Its implementation does the protobuf encoding. */
 export function bytesMethod(path: string, streams: { requestStream: boolean; responseStream: boolean }): BytesMethod {
   return {
     ...{ path, ...streams, requestSerialize: bytes, requestDeserialize: bytes },
@@ -20,7 +23,7 @@ export function bytesMethod(path: string, streams: { requestStream: boolean; res
 
 export const CONNECT = bytesMethod('/flockmq.link.v1.Link/Connect', { requestStream: true, responseStream: true })
 
-/** For both sides. */
+/** Options shared by the gRPC client and server. */
 export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.max_receive_message_length': PACKET_BYTES_MAX,
   'grpc.max_send_message_length': PACKET_BYTES_MAX,

@@ -2,7 +2,10 @@ import type { TlsOptions as ListenerOptions } from 'node:tls'
 import { ChannelCredentials } from '@grpc/grpc-js'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 
-/** PEM. The cluster has a certificate authority of its own: whoever has a certificate of it belongs to the cluster. */
+/**
+ * PEM files for mutual TLS. The CA must be private to the cluster, because any certificate that it signed grants
+ * membership.
+ */
 export interface TlsOptions {
   authority: Buffer
   certificate: Buffer
@@ -24,7 +27,10 @@ export function listenerTls(tls: TlsOptions): ListenerOptions {
   }
 }
 
-/** Peers have addresses, not names, and the handshake says which node is wanted: the name is not compared. */
+/**
+ * Returns the client credentials. The host name is not verified: peers are dialled by IP address, and the link
+ * handshake checks the node id.
+ */
 export function channelCredentials(tls: TlsOptions | null): ChannelCredentials {
   if (tls === null) return ChannelCredentials.createInsecure()
   return ChannelCredentials.createSsl(tls.authority, tls.key, tls.certificate, {

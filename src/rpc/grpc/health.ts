@@ -9,22 +9,22 @@ import {
 import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
 import { bytesMethod } from './connect.ts'
 
-/** Numbers of the contract. */
+/** The values of `ServingStatus` in health.proto. */
 const STATUS = { SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 } as const
 type Status = keyof typeof STATUS
 
 type Watch = ServerWritableStream<Buffer, Buffer>
 
-/** The contract is proto/grpc/health/v1/health.proto. */
+/** The service defined in proto/grpc/health/v1/health.proto. */
 export const HEALTH: ServiceDefinition = {
   Check: bytesMethod('/grpc.health.v1.Health/Check', { requestStream: false, responseStream: false }),
   Watch: bytesMethod('/grpc.health.v1.Health/Watch', { requestStream: false, responseStream: true }),
 }
 
-/** The standard health service, for the process (service name empty) and for what it serves by gRPC. */
+/** The standard gRPC health service. It reports on the whole process (empty service name) and on each gRPC service. */
 export class HealthService {
   readonly #services: readonly string[]
-  /** Who watches, and what was said last. */
+  /** The open Watch calls, each with the status last sent to it. */
   readonly #watches = new Map<Watch, Status>()
   readonly #watchesMax: number
   #serving = false
@@ -37,16 +37,16 @@ export class HealthService {
   readonly methods: UntypedServiceImplementation = {
     Check: (call: ServerUnaryCall<Buffer, Buffer>, answer: sendUnaryData<Buffer>) => {
       const found = this.#statusOf(call.request)
-      if (found !== 'SERVICE_UNKNOWN') answer(null, answerOf(found))
-      else answer({ code: status.NOT_FOUND, details: 'The service is not known here' })
+      if (found !== 'SERVICE_UNKNOWN') answer(null, encodeStatus(found))
+      else answer({ code: status.NOT_FOUND, details: 'Unknown service' })
     },
     Watch: (call: Watch) => {
       if (this.#watches.size >= this.#watchesMax) {
-        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many watch already' })
+        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many concurrent Watch calls' })
         return
       }
       const found = this.#statusOf(call.request)
-      call.write(answerOf(found))
+      call.write(encodeStatus(found))
       if (found === 'SERVICE_UNKNOWN') return
       this.#watches.set(call, found)
       call.on('close', () => this.#watches.delete(call))
@@ -59,7 +59,7 @@ export class HealthService {
     for (const [call, last] of this.#watches) {
       if (last === now) continue
       this.#watches.set(call, now)
-      call.write(answerOf(now))
+      call.write(encodeStatus(now))
     }
   }
 
@@ -72,6 +72,6 @@ export class HealthService {
   }
 }
 
-function answerOf(status: Status): Buffer {
+function encodeStatus(status: Status): Buffer {
   return new FieldWriter().varint(1, STATUS[status]).finish()
 }

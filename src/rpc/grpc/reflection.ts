@@ -8,15 +8,15 @@ import { FieldReader, FieldWriter } from '../link/core/protobuf.ts'
 import { bytesMethod } from './connect.ts'
 import type { ContractFile } from './descriptors.ts'
 
-/** Of one call. */
-const UNREAD_ANSWERS_MAX = 64
+/** Maximum number of responses that one call may leave unread. */
+const UNREAD_RESPONSES_MAX = 64
 
-/** Fields of a request: one of them is set. */
+/** Field numbers of the oneof in ServerReflectionRequest. */
 const FILE_BY_FILENAME = 3
 const FILE_CONTAINING_SYMBOL = 4
 const LIST_SERVICES = 7
 
-/** The contract is proto/grpc/reflection/v1/reflection.proto. */
+/** The service defined in proto/grpc/reflection/v1/reflection.proto. */
 export const REFLECTION: ServiceDefinition = {
   ServerReflectionInfo: bytesMethod('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', {
     ...{ requestStream: true, responseStream: true },
@@ -24,32 +24,32 @@ export const REFLECTION: ServiceDefinition = {
 }
 
 /**
- * The standard reflection service: what is served here, for tools that know no .proto file. Strangers may ask too, and a call
- * keeps its connection open, of which other nodes need theirs: beyond `callsMax` at a time they are refused.
+ * Implements the standard gRPC reflection service, for tools that have no .proto files. It needs no authentication, and
+ * each call holds one of the connections that other nodes also need, so at most `callsMax` calls may be open.
  */
 export function reflectionMethods(callsMax = 64): UntypedServiceImplementation {
   let calls = 0
   return {
     ServerReflectionInfo: (call: ServerDuplexStream<Buffer, Buffer>) => {
       if (calls >= callsMax) {
-        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many ask already' })
+        call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many concurrent reflection calls' })
         return
       }
       calls++
       call.on('close', () => calls--)
       import('./descriptors.ts').then(
-        ({ CONTRACTS }) => answerAll(call, CONTRACTS),
-        () => call.emit('error', { code: status.UNAVAILABLE, details: 'The files of proto/ cannot be read' }),
+        ({ CONTRACTS }) => serveReflection(call, CONTRACTS),
+        () => call.emit('error', { code: status.UNAVAILABLE, details: 'Cannot read the files in proto/' }),
       )
     },
   }
 }
 
-function answerAll(call: ServerDuplexStream<Buffer, Buffer>, files: readonly ContractFile[]): void {
+function serveReflection(call: ServerDuplexStream<Buffer, Buffer>, files: readonly ContractFile[]): void {
   call.on('data', (request: Buffer) => {
     if (call.writableEnded) return
-    if (call.writableLength < UNREAD_ANSWERS_MAX) call.write(reflect(request, files))
-    else call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'The answers are not read' })
+    if (call.writableLength < UNREAD_RESPONSES_MAX) call.write(reflect(request, files))
+    else call.emit('error', { code: status.RESOURCE_EXHAUSTED, details: 'Too many unread responses' })
   })
   call.on('end', () => call.end())
 }
@@ -65,7 +65,7 @@ function reflect(request: Buffer, files: readonly ContractFile[]): Buffer {
     return asked === FILE_CONTAINING_SYMBOL && each.symbols.some((symbol) => `${name}.`.startsWith(`${symbol}.`))
   })
   if (file !== undefined) return answer.message(4, new FieldWriter().bytes(1, file.descriptor).finish()).finish()
-  const problem = new FieldWriter().varint(1, status.NOT_FOUND).text(2, `"${name}" is not known here`)
+  const problem = new FieldWriter().varint(1, status.NOT_FOUND).text(2, `Unknown file or symbol "${name}"`)
   return answer.message(7, problem.finish()).finish()
 }
 

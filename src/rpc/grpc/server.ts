@@ -22,17 +22,17 @@ import { Strangers } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions {
   host: string
-  /** 0 takes any free one. */
+  /** 0 picks a free port. */
   port: number
   tls: TlsOptions | null
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger | undefined
   accept: AcceptWire
-  /** What else is served. */
+  /** The gRPC services to serve in addition to links. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
-  /** Connections at the same time; more are closed at once. */
+  /** Maximum concurrent connections. Further ones are closed immediately. */
   connectionsMax: number
-  /** Of them, those whose peers have not proven who they are; beyond it an old one is closed. */
+  /** Maximum unauthenticated connections. Above it, an old one is closed. */
   strangersMax: number
 }
 
@@ -40,41 +40,41 @@ const STREAMS_MAX = 64
 const SERVER_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
   'grpc.max_concurrent_streams': STREAMS_MAX,
-  // Of tools; links look for silence by themselves.
+  // Keepalive for the connections of tools. Links have their own.
   'grpc.keepalive_time_ms': 20_000,
   'grpc.keepalive_timeout_ms': 10_000,
 }
-/** Large frames of HTTP/2: one for each packet. */
+/** HTTP/2 settings. The frame size is large, so that each packet fits into one HTTP/2 frame. */
 const SETTINGS: Settings = {
   maxConcurrentStreams: STREAMS_MAX,
   initialWindowSize: WINDOW_BYTES,
   maxFrameSize: 1024 * 1024,
 }
-/** A connection without a stream is closed after so long: a link opens its stream at once. */
+/** A connection without streams is closed after this long. Links open their stream immediately. */
 const IDLE_MS = 15_000
-/** A link that was ended, and that the other side does not let go. */
+/** After a link's stream ends, its connection is destroyed if the peer has not closed it within this time. */
 const LINGER_MS = 1_000
 
 /**
- * The one port that other nodes and standard tools connect to.
+ * The RPC listener, which serves other nodes and standard gRPC tools on one port.
  *
- * It listens by itself, and hands the connections to grpc-js: that has no limit for connections nor for TLS handshakes.
+ * It accepts connections itself and injects them into grpc-js, which cannot limit connections or TLS handshakes.
  */
 export class GrpcServer {
   readonly #listener: Listener
   readonly #server = new Server(SERVER_OPTIONS)
   readonly #sockets = new Set<Socket>()
-  readonly #strangers: Strangers
-  /** Connections by peer, as a call says it. */
+  readonly #unauthenticated: Strangers
+  /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
-  /** Those that serve a link, or did. */
+  /** The HTTP/2 sessions that have carried a link. */
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
   private constructor(options: GrpcServerOptions, listener: Listener) {
     const { tls, accept, methods, connectionsMax, strangersMax } = options
     this.#listener = listener
-    this.#strangers = new Strangers(strangersMax)
-    // It prints what strangers send.
+    this.#unauthenticated = new Strangers(strangersMax)
+    // Disable the logging of grpc-js, which would print data from unauthenticated peers.
     setLogVerbosity(logVerbosity.NONE)
     this.#server.addService(
       { Connect: CONNECT },
@@ -89,10 +89,10 @@ export class GrpcServer {
       this.#sockets.add(socket)
       socket.on('close', () => {
         this.#sockets.delete(socket)
-        this.#strangers.remove(peer)
+        this.#unauthenticated.remove(peer)
       })
       socket.on('error', () => {})
-      this.#strangers.add(peer, socket)
+      this.#unauthenticated.add(peer, socket)
     })
     listener.on(tls === null ? 'connection' : 'secureConnection', (socket: Socket) => injector.injectConnection(socket))
     listener.on('error', () => {})
@@ -105,7 +105,7 @@ export class GrpcServer {
     try {
       listener = tls === null ? createServer() : createTlsServer(listenerTls(tls))
     } catch (cause) {
-      const text = `Cannot use the certificate for other nodes: ${String(cause)}; it takes PEM of key, certificate and authority`
+      const text = `Cannot load the RPC certificate: ${String(cause)}; the key, certificate and CA must be in PEM format`
       return Promise.reject(new BrokerError('CONFIG_INVALID', text, { cause }))
     }
     const server = new GrpcServer(options, listener)
@@ -118,25 +118,25 @@ export class GrpcServer {
     })
   }
 
-  /** The port in use. */
+  /** The port that the server is bound to. */
   get port(): number {
     return (this.#listener.address() as AddressInfo).port
   }
 
   /** Applies to connections accepted from now on. */
   useTls(tls: TlsOptions): void {
-    assert(this.#listener instanceof TlsServer, 'The RPC port was opened with TLS')
+    assert(this.#listener instanceof TlsServer, 'Certificates can only be replaced on an RPC port that uses TLS')
     this.#listener.setSecureContext(listenerTls(tls))
   }
 
-  /** Ends every connection. */
+  /** Stops listening and closes all connections. */
   close(): void {
     this.#listener.close()
     this.#server.forceShutdown()
     for (const socket of this.#sockets) socket.destroy()
   }
 
-  /** What grpc-js has no option for. */
+  /** Configures the HTTP/2 behaviour that grpc-js has no options for. */
   #tune(http2: Http2Server): void {
     http2.updateSettings(SETTINGS)
     const streams = new WeakMap<ServerHttp2Session, number>()
@@ -146,7 +146,7 @@ export class GrpcServer {
       const peer = peerOf(session.socket)
       this.#sessions.set(peer, session)
       session.on('close', () => this.#sessions.delete(peer))
-      // Bytes that are no HTTP/2: strangers' business, the connection is closed.
+      // Ignore protocol errors, such as bytes that are not HTTP/2. Node closes the connection.
       session.on('error', () => {})
       session.setTimeout(IDLE_MS, () => {
         if ((streams.get(session) ?? 0) === 0) session.destroy()
@@ -158,7 +158,7 @@ export class GrpcServer {
     http2.on('stream', (stream: ServerHttp2Stream, ...more: unknown[]) => {
       const { session } = stream
       stream.on('error', () => {})
-      // Reset by the peer before this was called: grpc-js would answer it, which throws.
+      // The peer may already have reset the stream. grpc-js would try to respond to it and throw.
       if (session === undefined || stream.destroyed || stream.closed) return
       count(session as ServerHttp2Session, 1)
       stream.on('close', () => count(session as ServerHttp2Session, -1))
@@ -170,24 +170,24 @@ export class GrpcServer {
     let open = true
     const peer = call.getPeer()
     const session = this.#sessions.get(peer)
-    // Each link has a connection of its own: strangers are counted by their connections.
+    // Allow one link per connection, because the limit on unauthenticated peers counts connections.
     if (session !== undefined && this.#linked.has(session)) return void call.end()
     if (session !== undefined) this.#linked.add(session)
     const end = () => {
       open = false
       call.end()
-      // The connection serves this link alone.
+      // The connection carries only this link, so close it too.
       setTimeout(() => session?.destroy(), LINGER_MS).unref()
     }
     const events = accept({
-      // What waits is bounded by the credit that the peer gave.
+      // Backpressure can be ignored here, because the peer's credit bounds what is written.
       write: (packet) => {
         if (open) call.write(packet)
       },
       close: () => {
         if (open) end()
       },
-      proven: () => this.#strangers.remove(peer),
+      proven: () => this.#unauthenticated.remove(peer),
     })
     const closed = (reason: string) => {
       if (!open) return
@@ -207,10 +207,10 @@ function peerOf(socket: Pick<Socket, 'remoteAddress' | 'remotePort'>): string {
   return `${socket.remoteAddress}:${socket.remotePort}`
 }
 
-/** grpc-js keeps it to itself: there is one, made by the injector. */
+/** Returns the HTTP/2 server that the connection injector created. grpc-js only holds it in a private field. */
 function http2ServerOf(server: Server): Http2Server {
   const { http2Servers } = server as unknown as { http2Servers?: Map<Http2Server, unknown> }
   const http2 = http2Servers?.keys().next().value
-  assert(http2 !== undefined, 'The version of @grpc/grpc-js is one that was tried')
+  assert(http2 !== undefined, 'Unsupported version of @grpc/grpc-js: its HTTP/2 server was not found')
   return http2
 }

@@ -4,7 +4,9 @@ import type { DialEvents, DialledWire, DialTarget, LinkTransport } from '../link
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
 
-/** Every attempt has a connection of its own, so that no kind of link shares one with another; the link tries again. */
+/**
+ * Gives each connection attempt its own connection, so that link kinds never share one. Retries are left to the link.
+ */
 const DIAL_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
   'grpc.use_local_subchannel_pool': 1,
@@ -12,11 +14,11 @@ const DIAL_OPTIONS: ChannelOptions = {
   'grpc.service_config_disable_resolution': 1,
   'grpc.enable_retries': 0,
   'grpc-node.flow_control_window': WINDOW_BYTES,
-  // The name is not compared, and an address is none.
+  // TLS needs a server name that is not an IP address. The name is not verified.
   'grpc.ssl_target_name_override': 'flockmq',
 }
 
-/** Links as gRPC streams. */
+/** Opens link connections as bidirectional gRPC streams. */
 export class GrpcTransport implements LinkTransport {
   #tls: TlsOptions | null
 
@@ -33,7 +35,7 @@ export class GrpcTransport implements LinkTransport {
     try {
       return new ClientWire(address, channelCredentials(this.#tls), events)
     } catch (error) {
-      // The address is what a peer says about itself: it may be none.
+      // The address comes from the peer's gossip metadata and may be invalid.
       setImmediate(() => events.closed(String(error)))
       return { write() {}, close() {}, reset() {} }
     }
@@ -48,11 +50,11 @@ class ClientWire implements DialledWire {
   #open = true
 
   constructor(address: string, credentials: ChannelCredentials, events: DialEvents) {
-    tellSocket(credentials, (socket) => {
+    captureSocket(credentials, (socket) => {
       this.#socket = socket
       if (!this.#open) socket.destroy()
     })
-    // With its scheme: a peer's address is no path of a socket.
+    // Force the dns scheme, so that a peer's address cannot name a Unix socket.
     this.#client = new Client(`dns:///${address}`, credentials, DIAL_OPTIONS)
     this.#events = events
     this.#call = this.#client.makeBidiStreamRequest(CONNECT.path, CONNECT.requestSerialize, CONNECT.responseDeserialize)
@@ -61,13 +63,13 @@ class ClientWire implements DialledWire {
     })
     this.#call.on('error', (error) => this.#closed(error.message))
     this.#call.on('end', () => this.#closed('ended by the peer'))
-    // gRPC connects by itself, keeps what is written until then, and says by an error that it cannot.
+    // Report the connection as open right away: gRPC buffers writes while it connects, and emits an error if it fails.
     setImmediate(() => {
       if (this.#open) events.connected()
     })
   }
 
-  /** What waits is bounded by the credit that the peer gave. */
+  /** Writes a packet. Backpressure can be ignored, because the peer's credit bounds what is written. */
   write(packet: Buffer): void {
     if (this.#open) this.#call.write(packet)
   }
@@ -92,14 +94,17 @@ class ClientWire implements DialledWire {
   }
 }
 
-/** grpc-js itself closes a connection only when the peer agrees: those to a frozen one would pile up. */
-function tellSocket(credentials: ChannelCredentials, told: (socket: Socket) => void): void {
+/**
+ * Captures the channel's socket so that it can be destroyed. grpc-js only closes gracefully, so connections to a frozen
+ * peer would accumulate.
+ */
+function captureSocket(credentials: ChannelCredentials, onSocket: (socket: Socket) => void): void {
   const create = credentials._createSecureConnector.bind(credentials)
   credentials._createSecureConnector = (...options) => {
     const connector = create(...options)
     const connect = connector.connect.bind(connector)
     connector.connect = (socket) => {
-      told(socket)
+      onSocket(socket)
       return connect(socket)
     }
     return connector

@@ -3,11 +3,12 @@ import type { Socket } from 'node:net'
 type Connection = Pick<Socket, 'destroy'>
 
 /**
- * Connections whose peers have not proven who they are. When there are too many, the oldest of the address that has most
- * gives way: who floods the port takes places from itself, and a node has time to prove itself.
+ * Limits the connections that have not authenticated yet. At the limit, it closes the oldest connection of the address
+ * that has the most. A flood from one address therefore only evicts its own connections, and real nodes have time to
+ * finish the handshake.
  */
 export class Strangers {
-  /** By address, then by peer: `address:port`; the oldest first. */
+  /** Connections by IP address, then by `address:port`, oldest first. */
   readonly #byAddress = new Map<string, Map<string, Connection>>()
   readonly #max: number
   #count = 0
@@ -22,10 +23,10 @@ export class Strangers {
     if (own === undefined) this.#byAddress.set(address, (own = new Map()))
     if (!own.has(peer)) this.#count++
     own.set(peer, connection)
-    if (this.#count > this.#max) this.#giveWay()
+    if (this.#count > this.#max) this.#evict()
   }
 
-  /** It has proven who it is, or is closed. */
+  /** Stops tracking a connection that has authenticated or closed. */
   remove(peer: string): void {
     const address = addressOf(peer)
     const own = this.#byAddress.get(address)
@@ -34,7 +35,7 @@ export class Strangers {
     if (own.size === 0) this.#byAddress.delete(address)
   }
 
-  #giveWay(): void {
+  #evict(): void {
     let most = new Map<string, Connection>()
     for (const own of this.#byAddress.values()) if (own.size > most.size) most = own
     const [peer, connection] = most.entries().next().value!

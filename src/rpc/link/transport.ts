@@ -1,27 +1,27 @@
 import type { HostId } from '../../base/ids.ts'
 import type { LinkKind } from '../contract.ts'
 
-/** A connection, as its link writes to it. Order is kept; nothing else is promised. */
+/** The write side of a link's connection. It preserves order, but does not guarantee delivery. */
 export interface Wire {
-  /** The bytes may be overwritten once the connection is closed. */
+  /** Sends a packet. The caller may overwrite the bytes once the connection is closed. */
   write(bytes: Buffer): void
-  /** What was written before is sent if that is possible at once. Nothing is called after it. */
+  /** Closes the connection, flushing earlier writes if that needs no waiting. No events follow. */
   close(): void
 }
 
-/** A connection that was opened from here. */
+/** An outgoing connection. */
 export interface DialledWire extends Wire {
-  /** As `close`, but what has not arrived never does: else TCP goes on sending it, for minutes. */
+  /** Closes the connection and discards unsent data, which TCP would otherwise keep retransmitting for minutes. */
   reset(): void
 }
 
-/** A connection that came in. */
+/** An incoming connection. */
 export interface AcceptedWire extends Wire {
-  /** The peer has proven who it is: its connection gives way to no stranger's. */
+  /** Marks the peer as authenticated, which protects the connection from eviction. */
   proven?(): void
 }
 
-/** What a connection tells its link. Nothing is called before the call that gave the wire returns. */
+/** The events of a connection. None is emitted before the call that created the connection has returned. */
 export interface WireEvents {
   packet(bytes: Buffer): void
   closed(reason: string): void
@@ -37,10 +37,10 @@ export interface DialTarget {
   kind: LinkKind
 }
 
-/** How links reach other processes: gRPC in production. */
+/** Opens connections for links. Production uses gRPC, and the simulator has its own. */
 export interface LinkTransport {
   dial(target: DialTarget, events: DialEvents): DialledWire
 }
 
-/** Takes connections that came in. */
+/** Handles an incoming connection and returns its event callbacks. */
 export type AcceptWire = (wire: AcceptedWire) => WireEvents

@@ -5,24 +5,24 @@ import { errorCodec } from './error-codec.ts'
 import type { Outlet } from './frame-sender.ts'
 import { type BodyReader, TYPE } from './message.ts'
 
-/** What all calls of one link need. */
+/** The dependencies shared by all outgoing calls on one link. */
 export interface CallerContext {
-  outlet: Outlet
+  sender: Outlet
   deadlines: Deadlines
   nowMs: () => number
-  /** Runs after what runs now: an answer never comes before the call returns. */
+  /** Runs `work` later, so that a callback never fires before its call has returned. */
   defer: (work: () => void) => void
-  /** The peer, for messages. */
+  /** The peer's id, for error messages. */
   peer: string
-  /** Calls under way, at most. */
+  /** Maximum number of calls in flight. */
   pendingMax: number
-  /** Counts answers that cannot be read. */
+  /** Counts a response that could not be decoded. */
   unreadable: () => void
 }
 
 type Waiting = WaitingCall | WaitingStream
 
-/** The calls and streams that one node waits for from one peer on one kind of link, by number. */
+/** The client side of calls and streams on one link. It matches responses to pending calls by id. */
 export class Caller {
   readonly #context: CallerContext
   readonly #waiting = new Map<number, Waiting>()
@@ -75,7 +75,7 @@ export class Caller {
     return stream
   }
 
-  /** A message of the peer to a call; true where it was one. What nobody waits for is dropped. */
+  /** Handles a message from the peer. Returns false if it is not a response. Responses to unknown calls are dropped. */
   received(message: BodyReader): boolean {
     const { type } = message
     if (type !== TYPE.answer && type !== TYPE.fail && type !== TYPE.chunk && type !== TYPE.end) return false
@@ -85,7 +85,7 @@ export class Caller {
       this.settle(waiting)
       waiting.failed(errorCodec.read(message.payload))
     } else if (waiting instanceof WaitingCall) {
-      if (type === TYPE.answer) this.#answered(waiting, message.payload)
+      if (type === TYPE.answer) this.#onResponse(waiting, message.payload)
     } else if (type === TYPE.chunk) this.#chunk(waiting, message.payload)
     else if (type === TYPE.end) {
       this.settle(waiting)
@@ -94,7 +94,7 @@ export class Caller {
     return true
   }
 
-  /** The session is lost: nothing of this is ever answered. */
+  /** Fails all pending calls, because the link's session was lost. */
   fail(error: BrokerError): void {
     const all = [...this.#waiting.values()]
     for (const waiting of all) this.settle(waiting)
@@ -107,17 +107,17 @@ export class Caller {
     this.#context.deadlines.remove(waiting)
   }
 
-  /** The deadline came, or the own side does not want it any more. */
+  /** Fails a call after a timeout or an undecodable response, and notifies the peer. */
   abandon(waiting: Waiting, error: BrokerError): void {
     this.settle(waiting)
-    this.#context.outlet.signal(TYPE.cancel, waiting.id, 0)
+    this.#context.sender.signal(TYPE.cancel, waiting.id, 0)
     waiting.failed(error)
   }
 
   cancel(waiting: Waiting): void {
     if (waiting.settled) return
     this.settle(waiting)
-    this.#context.outlet.signal(TYPE.cancel, waiting.id, 0)
+    this.#context.sender.signal(TYPE.cancel, waiting.id, 0)
     const error = new BrokerError('CANCELLED', `The call "${waiting.channel.name}" was cancelled by its caller`)
     this.#context.defer(() => waiting.failed(error))
   }
@@ -125,13 +125,13 @@ export class Caller {
   timeoutOf(waiting: Waiting): BrokerError {
     return new BrokerError(
       'TIMEOUT',
-      `No answer to "${waiting.channel.name}" from node "${this.#context.peer}" in time`,
+      `No response to "${waiting.channel.name}" from node "${this.#context.peer}" in time`,
     )
   }
 
-  /** More credit for a stream; also shows that its receiver is alive. */
+  /** Grants a stream more credit and restarts its idle timeout. */
   grant(stream: WaitingStream, bytes: number): void {
-    this.#context.outlet.signal(TYPE.grant, stream.id, bytes)
+    this.#context.sender.signal(TYPE.grant, stream.id, bytes)
     this.renew(stream)
   }
 
@@ -141,7 +141,7 @@ export class Caller {
     deadlines.add(stream, nowMs() + stream.options.idleMs)
   }
 
-  #answered(call: WaitingCall, payload: Buffer): void {
+  #onResponse(call: WaitingCall, payload: Buffer): void {
     let answer: unknown
     try {
       answer = call.channel.answer.read(payload)
@@ -168,11 +168,11 @@ export class Caller {
 
   #unreadable(waiting: Waiting, cause: unknown): void {
     this.#context.unreadable()
-    const message = `The answer to "${waiting.channel.name}" from node "${this.#context.peer}" cannot be read`
+    const message = `Cannot decode the response to "${waiting.channel.name}" from node "${this.#context.peer}"`
     this.abandon(waiting, new BrokerError('UNAVAILABLE', message, { cause }))
   }
 
-  /** Null when it is on its way. */
+  /** Queues a request on the link. Returns null on success, or the error. */
   #write<Request>(
     type: typeof TYPE.request | typeof TYPE.open,
     channel: { number: number; name: string; request: Codec<Request> },
@@ -182,13 +182,13 @@ export class Caller {
   ): BrokerError | null {
     const failed = `Cannot send "${channel.name}" to node "${this.#context.peer}"`
     if (this.#waiting.size >= this.#context.pendingMax) {
-      return new BrokerError('OVERLOADED', `${failed}: ${this.#waiting.size} calls are under way; slow down`)
+      return new BrokerError('OVERLOADED', `${failed}: ${this.#waiting.size} calls are already in flight; slow down`)
     }
     const head = this.#head
     head.channel = channel.number
     head.id = id
     head.extra = Math.min(extra, 0xffff_ffff)
-    const result = this.#context.outlet.write(type, head, channel.request, request)
+    const result = this.#context.sender.write(type, head, channel.request, request)
     if (result === 'accepted') return null
     if (result === 'too-large') return new BrokerError('INVALID_ARGUMENT', `${failed}: it is too large`)
     return new BrokerError('OVERLOADED', `${failed}: the link's buffer is full; slow down`)
@@ -276,7 +276,7 @@ class WaitingStream implements StreamCall, Timed {
   }
 
   expired(): void {
-    // While the sender has no credit, it is not the sender that everybody waits for.
+    // A sender without credit is waiting for us, so it must not time out.
     if (this.creditBytes <= 0) this.#caller.renew(this)
     else this.#caller.abandon(this, this.#caller.timeoutOf(this))
   }

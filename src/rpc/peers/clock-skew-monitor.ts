@@ -5,7 +5,7 @@ import type { PeerClocks, Peers } from '../contract.ts'
 import { CLOCKS_APART_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'
 
-/** Remembers what links found out about the clocks of other nodes, and tells each change once. */
+/** Tracks the clock skew that links have measured to each peer, and logs each change once. */
 export class ComparedClocks implements PeerClocks {
   readonly apart = new Map<HostId, number>()
   readonly skewed = new Map<HostId, number>()
@@ -35,11 +35,11 @@ export class ComparedClocks implements PeerClocks {
     return () => void this.#watchers.delete(listener)
   }
 
-  /** The node is no more, as far as is known here. */
+  /** Drops the state of a node that was removed. */
   forget(host: HostId): void {
     this.skewed.delete(host)
     this.#cluster?.sync.nodes.delete(host)
-    if (this.apart.delete(host)) this.#tell()
+    if (this.apart.delete(host)) this.#notify()
   }
 
   compared(host: HostId, { agree, aheadMs, peer }: ClockVerdict): void {
@@ -49,9 +49,9 @@ export class ComparedClocks implements PeerClocks {
       this.apart.delete(host)
     } else this.apart.set(host, Math.round(aheadMs))
     if (wasApart !== agree) return
-    if (agree) this.#log.info({ host }, `The clock of node "${host}" agrees with this one's again`)
+    if (agree) this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
     else this.#log.warn({ host }, clockSentence(host, aheadMs))
-    this.#tell()
+    this.#notify()
   }
 
   #adopt(host: HostId, { wallMs, time }: ClockVerdict['peer']): void {
@@ -73,22 +73,22 @@ export class ComparedClocks implements PeerClocks {
       this.skewed.set(host, Math.round(aheadMs))
       if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, skewSentence(host, aheadMs))
     } else if (this.skewed.delete(host)) {
-      this.#log.info({ host }, `The clock of node "${host}" agrees with this one's again`)
+      this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
     }
   }
 
-  #tell(): void {
+  #notify(): void {
     for (const watcher of this.#watchers) watcher()
   }
 }
 
-/** For operators, of a node that is in {@link PeerClocks.apart}. */
+/** Describes a node in {@link PeerClocks.apart} for the log and the health check. */
 export function clockSentence(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
-  return `The clock of node "${node}" is ${difference} this one's: they exchange nothing until the wrong one is set, best by NTP`
+  return `The clock of node "${node}" is ${difference} this node's: links between them are refused until the wrong clock is corrected. Check NTP on both`
 }
 
-/** For operators, of a node that is in {@link PeerClocks.skewed}. */
+/** Describes a node in {@link PeerClocks.skewed} for the log and the health check. */
 export function skewSentence(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The wall clock of node "${node}" is ${difference} this node's: token checks, certificate checks and displayed times differ between them. Check NTP on both`

@@ -1,13 +1,13 @@
 import type { Codec } from '../contract.ts'
 
-/** Bytes as they are. What arrives is a view of its frame. */
+/** Passes bytes through unchanged. Received values are views into their frame. */
 export const bytesCodec: Codec<Uint8Array> = {
   bytes: (value) => value.length,
   write: (target, offset, value) => target.set(value, offset),
   read: (source) => source,
 }
 
-/** Small control messages, as JSON; bytes inside do not survive it. */
+/** A JSON codec for small control messages. It does not support binary values. */
 export function jsonCodec<Value>(): Codec<Value> {
   return {
     bytes: (value) => Buffer.byteLength(JSON.stringify(value)),

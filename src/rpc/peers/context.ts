@@ -12,41 +12,43 @@ import type { Handlers } from './handlers.ts'
 export interface PeersOptions {
   cluster: string
   node: HostId
-  /** Of this life of the node: a later one has a higher number. */
+  /** This node's incarnation, which is higher after each restart. */
   incarnation: number
   authenticator: Authenticator
   transport: LinkTransport
   clock: Clock
-  /** Kept equal to that of the other nodes. Without it, links open only while the wall clocks agree. */
+  /** The cluster clock to synchronize with the other nodes. Without it, links open only while the wall clocks agree. */
   clusterClock?: ClusterClock | undefined
   random: Random
   log: Logger
-  /** Runs the callback at the end of this turn: setImmediate. */
+  /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
+  hasStopped?: ((node: HostId) => boolean) | undefined
+  /** Runs the callback at the end of this event loop turn, as setImmediate does. */
   defer: (work: () => void) => void
   links: { readonly [Kind in LinkKind]: LinkOptions }
-  /** Calls under way to one peer on one kind of link. */
+  /** Maximum calls in flight on one link. */
   pendingMax: number
-  /** Streams that one peer has open here. */
+  /** Maximum streams that one peer may have open on a link to this node. */
   streamsMax: number
-  /** Connections that have not yet proven who they are. */
+  /** Maximum unauthenticated connections. */
   strangersMax: number
-  /** Sessions of peers. */
+  /** Maximum link sessions accepted from peers. */
   sessionsMax: number
 }
 
-/** What the parts of one node's links share. */
+/** State and callbacks shared by all links of a node. */
 export interface PeersContext extends PeersOptions {
   meters: { readonly [Kind in LinkKind]: LinkMeters }
   handlers: Handlers
   deadlines: Deadlines
-  /** The outlet has something for the end of this turn. */
-  schedule: (outlet: Outlet) => void
+  /** Schedules a sender to be flushed at the end of this turn. */
+  schedule: (sender: Outlet) => void
   stateChanged: (peer: HostId, kind: LinkKind, state: LinkState) => void
   clockCompared: (peer: HostId, verdict: ClockVerdict) => void
   unreadable: () => void
   unknown: () => void
   unanswered: () => void
   draining: () => boolean
-  /** False for nodes that are never let in again. */
+  /** Returns false for banned nodes. */
   admits: (node: HostId) => boolean
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 
-/** One timer for a machine that says when it wants to be woken. Set anew only when it wants it earlier. */
+/** A single timer for a state machine's next deadline. It is only rescheduled if the deadline moves earlier. */
 export class Wake {
   readonly #clock: Clock
   readonly #wake: () => void
@@ -16,7 +16,7 @@ export class Wake {
     if (atMs >= this.#atMs) return
     this.#cancel?.()
     this.#atMs = atMs
-    // Timers count whole milliseconds, and ring early rather than late.
+    // Round up, because timers have millisecond resolution and could otherwise fire before the deadline.
     const delayMs = Math.max(1, Math.ceil(atMs - this.#clock.monotonic()))
     this.#cancel = this.#clock.after(delayMs, () => {
       this.#atMs = Number.POSITIVE_INFINITY

@@ -1,12 +1,12 @@
-/** Something that ends at its deadline unless it is removed before. Belongs to one {@link Deadlines} at a time. */
+/** An item that expires at its deadline unless it is removed first. It can be in one {@link Deadlines} at a time. */
 export interface Timed {
   /** Monotonic milliseconds; set by {@link Deadlines.add}. */
   deadlineMs: number
-  /** The wheel's own. */
+  /** The slot and list links, which only the timing wheel may use. */
   slot: number
   earlier: Timed | null
   later: Timed | null
-  /** The deadline has come; it is not in the wheel any more. */
+  /** Called at the deadline, after the item has been removed from the wheel. */
   expired(nowMs: number): void
 }
 
@@ -14,14 +14,14 @@ const SLOT_MS = 16
 const SLOTS = 512
 
 /**
- * Deadlines of many calls with one timer: a wheel of lists, so that adding and removing cost a few writes. A deadline
- * is late by up to two slots, never early.
+ * A timing wheel that tracks the deadlines of many calls with one timer. Adding and removing take constant time. A
+ * deadline fires up to two slots late, and never early.
  * Source: Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987.
  */
 export class Deadlines {
   readonly #slots: (Timed | null)[] = new Array(SLOTS).fill(null)
   #size = 0
-  /** All slots before this one, counted since time zero, are done. */
+  /** The next slot to process, counted from time zero. */
   #turn: number
 
   constructor(nowMs: number) {
@@ -34,7 +34,7 @@ export class Deadlines {
 
   add(timed: Timed, deadlineMs: number): void {
     timed.deadlineMs = deadlineMs
-    // What is further away than the wheel is long is looked at on the way.
+    // A deadline beyond the wheel's span goes into the last slot, and is reinserted from there.
     const turn = Math.min(Math.max(Math.floor(deadlineMs / SLOT_MS) + 1, this.#turn), this.#turn + SLOTS - 1)
     const slot = turn % SLOTS
     const first = this.#slots[slot]!
@@ -57,7 +57,7 @@ export class Deadlines {
     this.#size--
   }
 
-  /** Ends what is due. Call it every {@link SLOT_MS} or so while something is in it. */
+  /** Expires the items that are due. Call it about every {@link SLOT_MS} while the wheel is not empty. */
   advance(nowMs: number): void {
     const end = Math.floor(nowMs / SLOT_MS)
     if (end - this.#turn >= SLOTS) this.#turn = end - SLOTS + 1

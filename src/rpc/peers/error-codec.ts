@@ -5,9 +5,9 @@ const MESSAGE_CHARS_MAX = 2_000
 const HINT_CHARS_MAX = 32_768
 
 /**
- * A {@link BrokerError} on the wire, as JSON: code, message, hint. Bytes inside a hint (keys of a boundary) come back as
- * bytes. A hint that is too large is left out: whoever gets the error asks again. CLOSED is about the node that says it:
- * elsewhere it means that another one may be asked.
+ * Encodes a {@link BrokerError} as JSON with its code, message and hint. Byte arrays in a hint, such as range
+ * boundaries, are preserved. An oversized hint is dropped, and the caller retries without it. CLOSED is sent as
+ * UNAVAILABLE, because the caller can still try another node.
  */
 export const errorCodec: Codec<BrokerError> = {
   bytes: (error) => Buffer.byteLength(encode(error)),
@@ -15,7 +15,7 @@ export const errorCodec: Codec<BrokerError> = {
   read: (source) => decode(source.toString()),
 }
 
-/** `bytes` and `write` follow each other for one error. */
+/** Caches the last encoding, because `bytes` and `write` are called in succession for the same error. */
 let last: { error: BrokerError; text: string } | null = null
 
 function encode(error: BrokerError): string {
@@ -34,18 +34,22 @@ function decode(text: string): BrokerError {
   try {
     const { code, message, hint } = JSON.parse(text)
     if (typeof code === 'string' && typeof message === 'string') {
-      // A newer peer may know codes that are not known here: of all that is safe, the most careful.
+      // A newer peer may send an unknown code. Treat it as UNAVAILABLE, which assumes that the request may have been
+      // applied.
       return Object.hasOwn(ERRORS, code)
         ? new BrokerError(code as ErrorCode, message, { hint: unpack(hint) })
         : new BrokerError('UNAVAILABLE', `${message} (${code})`)
     }
   } catch {
-    // What it says does not matter: it is not understood.
+    // Malformed JSON yields the generic error below.
   }
-  return new BrokerError('UNAVAILABLE', 'The peer failed with an error that cannot be read')
+  return new BrokerError('UNAVAILABLE', 'The peer returned an error that cannot be decoded')
 }
 
-/** Marks what JSON does not have; `$` in front of names that look like a mark. */
+/**
+ * Converts a hint to JSON values. Byte arrays become `{ $bytes }`, and keys that start with `$` are escaped with
+ * another `$`.
+ */
 function pack(value: unknown): unknown {
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString('base64') }
   if (Array.isArray(value)) return value.map(pack)

@@ -5,24 +5,24 @@ import { headerBytes, type MessageType, TYPE, writeHeader } from './message.ts'
 export interface OutletOptions {
   frameBytesMax: number
   bufferBytesMax: number
-  /** Header included. */
+  /** Maximum size of a message, including its header. */
   messageBytesMax: number
   meters: LinkMeters
   /** Monotonic milliseconds. */
   nowMs: () => number
-  /** Calls `flush` of the outlet at the end of this turn. */
-  schedule: (outlet: Outlet) => void
-  /** Takes a finished frame. */
+  /** Schedules a call of `flush` for the end of this turn. */
+  schedule: (sender: Outlet) => void
+  /** Receives each finished frame. */
   push: (frame: OutFrame) => void
-  /** Bytes that wait for the peer's acknowledgement. */
+  /** Returns the bytes that the peer has not acknowledged. */
   bufferedBytes: () => number
 }
 
 /**
- * The way out of one end of a link: writes messages into the frame of this turn, which leaves when it is full, and at
- * the end of the turn.
+ * The sending side of one end of a link. It batches messages into a frame, which is sent when it is full or at the end
+ * of the event loop turn.
  *
- * Hot: see frame-writer.ts.
+ * Hot path: see frame-writer.ts.
  */
 export class Outlet {
   readonly #options: OutletOptions
@@ -34,17 +34,17 @@ export class Outlet {
     this.#writer = new FrameWriter(options.frameBytesMax)
   }
 
-  /** Bytes that wait, those of the open frame included. */
+  /** Unsent and unacknowledged bytes, including those of the open frame. */
   get bufferedBytes(): number {
     return this.#options.bufferedBytes() + this.#writer.openBytes
   }
 
-  /** False from half the bound on: for those who can wait. */
+  /** True while the send buffer is at most half full. Streams pause while it is false. */
   get roomy(): boolean {
     return this.bufferedBytes * 2 <= this.#options.bufferBytesMax
   }
 
-  /** A message with a payload. */
+  /** Queues a message with a payload. */
   write<Value>(type: MessageType, head: Head, codec: Codec<Value>, value: Value): SendResult {
     const { frameBytesMax, bufferBytesMax, messageBytesMax, meters, nowMs } = this.#options
     const length = codec.bytes(value)
@@ -69,7 +69,7 @@ export class Outlet {
     return 'accepted'
   }
 
-  /** A message without a payload. It is small, and taken although the buffer be full. */
+  /** Queues a control message without a payload. It is accepted even if the buffer is full. */
   signal(type: MessageType, id: number, extra: number): void {
     const size = headerBytes(type)
     const writer = this.#writer
@@ -86,7 +86,7 @@ export class Outlet {
     if (frame !== null) this.#push(frame)
   }
 
-  /** What the open frame holds, which goes nowhere any more. */
+  /** Removes and returns the open frame without sending it. */
   discard(): OutFrame | null {
     return this.#writer.seal()
   }
@@ -104,7 +104,7 @@ export class Outlet {
     this.#options.push(frame)
   }
 
-  /** Each part fills a frame: what waits behind a large message on another kind of link is not delayed by it. */
+  /** Splits a message that is larger than a frame into parts, one per frame, so that it does not delay other links. */
   #writeLarge<Value>(type: MessageType, head: Head, size: number, codec: Codec<Value>, value: Value): void {
     const { frameBytesMax, nowMs } = this.#options
     const { channel, id, extra } = head
@@ -113,10 +113,10 @@ export class Outlet {
     codec.write(whole, writeHeader(whole, 0, { type, channel, length: size - header, id, extra }), value)
     this.flush()
     const writer = this.#writer
-    const room = frameBytesMax - headerBytes(TYPE.part)
+    const partBytesMax = frameBytesMax - headerBytes(TYPE.part)
     const queuedMs = nowMs()
-    for (let from = 0; from < size; from += room) {
-      const length = Math.min(room, size - from)
+    for (let from = 0; from < size; from += partBytesMax) {
+      const length = Math.min(partBytesMax, size - from)
       const partBytes = headerBytes(TYPE.part) + length
       const at = writer.reserve(partBytes)
       const payloadAt = writeHeader(writer.slab, at, { type: TYPE.part, channel, length, id: 0, extra: size })
@@ -127,18 +127,21 @@ export class Outlet {
   }
 }
 
-/** More than most have, and all of them a part of a state. */
+/** Size limit of the shared scratch buffer. It fits most large messages, such as snapshot chunks. */
 const SCRATCH_BYTES = 8 * 1024 * 1024
 let scratch = Buffer.alloc(0)
 
-/** Where a large message is written before it is cut into parts: one for all, as nothing of it outlives the cutting. */
+/**
+ * Returns a buffer in which to encode a large message before splitting it. All links can share one, because splitting
+ * is synchronous.
+ */
 function scratchOf(size: number): Buffer {
   if (size > SCRATCH_BYTES) return Buffer.allocUnsafeSlow(size)
   if (size > scratch.length) scratch = Buffer.allocUnsafeSlow(Math.min(SCRATCH_BYTES, size * 2))
   return scratch
 }
 
-/** The same object may be used for many messages. */
+/** The header fields of a message. The object is not retained, so callers can reuse it. */
 export interface Head {
   channel: number
   id: number

@@ -22,25 +22,25 @@ interface Entry {
   discards: DiscardObserver<unknown> | null
 }
 
-/** Who takes what arrives, by the channel's number. */
+/** The handlers of incoming messages, requests and streams, by channel number. */
 export class Handlers {
   readonly #entries: (Entry | undefined)[] = []
 
   messages<Message>(channel: MessageChannel<Message>, handler: MessageHandler<Message>): void {
     const entry = this.#entry(channel as MessageChannel<unknown>)
-    assert(entry.received === null, `Channel "${channel.name}" has a handler`)
+    assert(entry.received === null, `Channel "${channel.name}" already has a handler`)
     entry.received = handler as MessageHandler<unknown>
   }
 
   requests<Request, Answer>(channel: RequestChannel<Request, Answer>, handler: RequestHandler<Request, Answer>): void {
     const entry = this.#entry(channel as RequestChannel<unknown, unknown>)
-    assert(entry.request === null, `Channel "${channel.name}" has a handler`)
+    assert(entry.request === null, `Channel "${channel.name}" already has a handler`)
     entry.request = handler as RequestHandler<unknown, unknown>
   }
 
   streams<Request, Chunk>(channel: StreamChannel<Request, Chunk>, handler: StreamHandler<Request, Chunk>): void {
     const entry = this.#entry(channel as StreamChannel<unknown, unknown>)
-    assert(entry.stream === null, `Channel "${channel.name}" has a handler`)
+    assert(entry.stream === null, `Channel "${channel.name}" already has a handler`)
     entry.stream = handler as StreamHandler<unknown, unknown>
   }
 
@@ -54,7 +54,7 @@ export class Handlers {
 
   #entry(channel: AnyChannel): Entry {
     const { number, name } = channel
-    assert(number >= 1 && number <= 255, `Channel "${name}" has no number from 1 to 255`)
+    assert(number >= 1 && number <= 255, `The number of channel "${name}" must be from 1 to 255`)
     const known = this.#entries[number]
     assert(known === undefined || known.channel === channel, `Channel number ${number} is used twice, by "${name}"`)
     if (known !== undefined) return known
@@ -64,7 +64,10 @@ export class Handlers {
   }
 }
 
-/** Runs a request's handler; an expected failure that it throws is its answer, everything else ends the process. */
+/**
+ * Runs a request handler. A BrokerError that it throws fails the call. Any other exception is a bug and ends the
+ * process.
+ */
 export function runRequest(
   handler: RequestHandler<unknown, unknown>,
   request: unknown,
@@ -78,7 +81,7 @@ export function runRequest(
   }
 }
 
-/** As {@link runRequest}. */
+/** Runs a stream handler, with the same error handling as {@link runRequest}. */
 export function runStream(handler: StreamHandler<unknown, unknown>, request: unknown, sink: StreamSink<unknown>): void {
   try {
     handler(request, sink)

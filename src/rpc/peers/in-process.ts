@@ -20,20 +20,20 @@ export interface LocalContext {
   handlers: Handlers
   deadlines: Deadlines
   nowMs: () => number
-  /** Runs after what runs now. */
+  /** Runs `work` at the end of this turn. */
   defer: (work: () => void) => void
 }
 
 /**
- * Calls for this very node: the handler is called with the value itself. As over a link, an answer never comes before
- * the call returns, a deadline ends the call, and the handler hears of a cancellation.
+ * Handles calls to the local node by passing values to the handler without encoding. As on a link, a response never
+ * arrives before the call returns, deadlines apply, and the handler is notified of cancellation.
  */
 export class Local {
   calls = 0
   readonly #context: LocalContext
-  /** Answers of this turn: call, then its answer. */
-  #answers: (LocalCall | unknown)[] = []
-  readonly #deliver = () => this.#deliverAnswers()
+  /** The results to deliver at the end of this turn, as flat triples of call, error and response. */
+  #results: (LocalCall | unknown)[] = []
+  readonly #deliver = () => this.#deliverResults()
 
   constructor(context: LocalContext) {
     this.#context = context
@@ -79,11 +79,11 @@ export class Local {
     return stream
   }
 
-  /** The call is settled: its answer goes out at the end of the turn. */
+  /** Queues a call's result for delivery at the end of the turn. */
   settle(call: LocalCall, error: BrokerError | null, answer: unknown): void {
     this.#context.deadlines.remove(call)
-    if (this.#answers.length === 0) this.#context.defer(this.#deliver)
-    this.#answers.push(call, error, answer)
+    if (this.#results.length === 0) this.#context.defer(this.#deliver)
+    this.#results.push(call, error, answer)
   }
 
   defer(work: () => void): void {
@@ -99,25 +99,25 @@ export class Local {
     this.#context.deadlines.remove(timed)
   }
 
-  #deliverAnswers(): void {
-    const answers = this.#answers
-    this.#answers = []
-    for (let i = 0; i < answers.length; i += 3) {
-      const call = answers[i] as LocalCall
-      call.callback(answers[i + 1] as BrokerError | null, answers[i + 2])
+  #deliverResults(): void {
+    const results = this.#results
+    this.#results = []
+    for (let i = 0; i < results.length; i += 3) {
+      const call = results[i] as LocalCall
+      call.callback(results[i + 1] as BrokerError | null, results[i + 2])
     }
   }
 }
 
 function timeout(name: string): BrokerError {
-  return new BrokerError('TIMEOUT', `No answer to "${name}" from this node in time`)
+  return new BrokerError('TIMEOUT', `No response to "${name}" from this node in time`)
 }
 
 function cancelledBy(name: string): BrokerError {
   return new BrokerError('CANCELLED', `The call "${name}" was cancelled by its caller`)
 }
 
-/** Both ends of a call. */
+/** A local call. One object serves as both the caller's and the handler's side. */
 class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
   settled = false
   cancelled = false
@@ -169,7 +169,10 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
   }
 }
 
-/** Both ends of a stream. Chunks are handed over at the end of the turn, under the same credit as over a link. */
+/**
+ * A local stream, serving as both the receiver's and the handler's side. Chunks are delivered at the end of the turn,
+ * with the same flow control as on a link.
+ */
 class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
   cancelled = false
   onCancel: (() => void) | null = null

@@ -9,19 +9,22 @@ import { Answerer } from './server-calls.ts'
 
 interface Served {
   session: AcceptedSession
-  outlet: Outlet
-  answerer: Answerer
+  sender: Outlet
+  serverCalls: Answerer
   assembler: Assembler
 }
 
-/** The links that peers opened to this node: machine, connections, and the calls that this node works on. */
+/**
+ * Drives the links that peers have opened to this node: the acceptor state machine, its connections, and the calls
+ * being served.
+ */
 export class IncomingLinks {
   readonly #context: PeersContext
   readonly #machine: Acceptor
   readonly #wake: Wake
   readonly #wires = new Map<number, AcceptedWire>()
   readonly #served = new Map<AcceptedSession, Served>()
-  /** Those that have streams open. */
+  /** The sessions that have open streams. */
   readonly #streaming = new Set<Answerer>()
   readonly #reader = new BodyReader()
   #lastConnection = 0
@@ -32,22 +35,22 @@ export class IncomingLinks {
     this.#wake = new Wake(context.clock, () => this.#step({ type: 'tick' }))
   }
 
-  /** Connections whose peers have proven who they are. */
+  /** Number of authenticated connections. */
   get open(): number {
     return this.#machine.openConnections
   }
 
-  /** Calls and streams under way. */
+  /** Number of calls and streams being served. */
   get pending(): number {
     let pending = 0
-    for (const { answerer } of this.#served.values()) pending += answerer.pending
+    for (const { serverCalls } of this.#served.values()) pending += serverCalls.pending
     return pending
   }
 
   /** Bytes that peers have not acknowledged. */
   get bufferedBytes(): number {
     let bytes = 0
-    for (const { outlet } of this.#served.values()) bytes += outlet.bufferedBytes
+    for (const { sender } of this.#served.values()) bytes += sender.bufferedBytes
     return bytes
   }
 
@@ -69,7 +72,7 @@ export class IncomingLinks {
   }
 
   close(): void {
-    for (const served of this.#served.values()) served.answerer.close()
+    for (const served of this.#served.values()) served.serverCalls.close()
     this.#served.clear()
     for (const wire of this.#wires.values()) wire.close()
     this.#wires.clear()
@@ -88,24 +91,24 @@ export class IncomingLinks {
       this.#wires.delete(connection)
     }
     for (const { session } of ready.lost) {
-      this.#served.get(session)?.answerer.close()
+      this.#served.get(session)?.serverCalls.close()
       this.#served.delete(session)
     }
     for (const { session, body, late } of ready.bodies) {
       const served = this.#servedOf(session)
       this.#read(served, body, late)
-      if (served.answerer.streams > 0) this.#streaming.add(served.answerer)
+      if (served.serverCalls.streams > 0) this.#streaming.add(served.serverCalls)
       this.#step({ type: 'consumed', session, bytes: body.length })
     }
     if (input.type === 'packet') this.#drained()
     this.#wake.at(this.#machine.wakeAtMs)
   }
 
-  /** An acknowledgement may have made room for those who stream. */
+  /** Resumes paused streams, because an acknowledgement may have freed buffer space. */
   #drained(): void {
-    for (const answerer of this.#streaming) {
-      if (answerer.streams === 0) this.#streaming.delete(answerer)
-      else answerer.drained()
+    for (const serverCalls of this.#streaming) {
+      if (serverCalls.streams === 0) this.#streaming.delete(serverCalls)
+      else serverCalls.drained()
     }
   }
 
@@ -122,7 +125,7 @@ export class IncomingLinks {
     const { clock, schedule, links, meters, handlers, streamsMax } = this.#context
     const { draining, unknown, unreadable, unanswered } = this.#context
     const options = links[session.kind]
-    const outlet = new Outlet({
+    const sender = new Outlet({
       ...options,
       meters: meters[session.kind],
       nowMs: clock.monotonic,
@@ -130,9 +133,9 @@ export class IncomingLinks {
       push: (frame) => this.#step({ type: 'frame', session, frame }),
       bufferedBytes: () => session.bufferedBytes,
     })
-    const answerer = new Answerer({
+    const serverCalls = new Answerer({
       from: session.peer,
-      outlet,
+      sender,
       handlers,
       nowMs: clock.monotonic,
       draining,
@@ -141,7 +144,7 @@ export class IncomingLinks {
       unanswered,
       streamsMax,
     })
-    return { session, outlet, answerer, assembler: new Assembler(options.messageBytesMax) }
+    return { session, sender, serverCalls, assembler: new Assembler(options.messageBytesMax) }
   }
 
   #read(served: Served, body: Buffer, late: boolean): void {
@@ -154,7 +157,7 @@ export class IncomingLinks {
         return
       }
       meters[served.session.kind].messagesReceived++
-      if (reader.type !== TYPE.part) served.answerer.received(reader, late)
+      if (reader.type !== TYPE.part) served.serverCalls.received(reader, late)
       else this.#part(served, reader, late)
     }
   }
@@ -165,7 +168,7 @@ export class IncomingLinks {
     const inner = new BodyReader()
     if (whole !== 'violation') inner.start(whole)
     if (whole !== 'violation' && inner.next() === true && inner.type !== TYPE.part)
-      served.answerer.received(inner, late)
+      served.serverCalls.received(inner, late)
     else this.#context.unreadable()
   }
 }

@@ -1,36 +1,41 @@
 /**
- * What a frame's body holds: messages, one after the other.
+ * The format of a frame's body, which is a sequence of messages:
  *
- * `type u8 | channel u8 | length u32 | [id u32] | [extra u32] | payload`, little endian; the type says which of the two
- * in brackets are there.
+ * `type u8 | channel u8 | length u32 | [id u32] | [extra u32] | payload`, little endian. The type determines which of
+ * the bracketed fields are present.
  */
 export const TYPE = {
-  /** One-way, from the initiator. */
+  /** A one-way message from the initiator. */
   send: 1,
-  /** `extra` = milliseconds until the caller gives up. */
+  /** A request. `extra` is the time until its deadline, in ms. */
   request: 2,
   answer: 3,
-  /** The payload is an error. */
+  /** A failed request or stream. The payload is the error. */
   fail: 4,
-  /** Nobody waits any more for the request or stream `id`. */
+  /** Cancels the request or stream `id`. */
   cancel: 5,
-  /** `extra` = credit in bytes. */
+  /** Opens a stream. `extra` is the initial credit in bytes. */
   open: 6,
   chunk: 7,
-  /** `extra` = further credit in bytes. */
+  /** Grants a stream `extra` more bytes of credit. */
   grant: 8,
   end: 9,
-  /** A part of one message that is too large for a frame; `extra` = size of the whole, header included. */
+  /**
+   * A fragment of a message that is larger than a frame. `extra` is the size of the whole message, including its
+   * header.
+   */
   part: 10,
 } as const
 
 export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 
-/** Header size by type; 0 = no such type. */
+/** Header size by message type. 0 marks an invalid type. */
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
-/** Types with an id and types with `extra`. A part has `extra` in the place of the id. */
-const PLACE_OF_EXTRA: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
+/**
+ * Offset of `extra` in the header by message type, or 0 if there is none. A fragment has `extra` in place of the id.
+ */
+const EXTRA_OFFSETS: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
 
 export function headerBytes(type: MessageType): number {
   return HEADER_BYTES[type]!
@@ -51,21 +56,21 @@ export function writeHeader(target: Buffer, at: number, header: MessageHeader): 
   target[at + 1] = header.channel
   target.writeUInt32LE(length, at + 2)
   const size = HEADER_BYTES[type]!
-  const place = PLACE_OF_EXTRA[type]!
+  const place = EXTRA_OFFSETS[type]!
   if (size > 6 && place !== 6) target.writeUInt32LE(id, at + 6)
   if (place !== 0) target.writeUInt32LE(extra, at + place)
   return at + size
 }
 
-/** Walks the messages of one body. One for each link, used again: nothing is allocated for a message but its view. */
+/** Iterates over the messages of a frame's body. It is reused, and allocates only the payload view for each message. */
 export class BodyReader {
   type: MessageType = TYPE.send
   channel = 0
   id = 0
   extra = 0
-  /** A view of the body. */
+  /** The current message's payload, as a view into the body. */
   payload: Buffer = EMPTY
-  /** Header and payload of the message at hand. */
+  /** Size of the current message, including its header. */
   size = 0
   #body: Buffer = EMPTY
   #at = 0
@@ -75,7 +80,7 @@ export class BodyReader {
     this.#at = 0
   }
 
-  /** False at the end; null where the bytes make no sense, and the rest of the body cannot be read. */
+  /** Advances to the next message. Returns false at the end, and null if the rest of the body is malformed. */
   next(): boolean | null {
     const body = this.#body
     const at = this.#at
@@ -86,7 +91,7 @@ export class BodyReader {
     const length = readUInt32(body, at + 2)
     this.size = header + length
     if (at + this.size > body.length) return null
-    const place = PLACE_OF_EXTRA[type]!
+    const place = EXTRA_OFFSETS[type]!
     this.type = type as MessageType
     this.channel = body[at + 1]!
     this.id = header > 6 && place !== 6 ? readUInt32(body, at + 6) : 0
@@ -103,7 +108,7 @@ function readUInt32(source: Buffer, at: number): number {
   return (source[at]! | (source[at + 1]! << 8) | (source[at + 2]! << 16) | (source[at + 3]! << 24)) >>> 0
 }
 
-/** Puts the parts of a large message together. Parts of one message follow each other. */
+/** Reassembles a large message from its fragments, which arrive consecutively. */
 export class Assembler {
   readonly #bytesMax: number
   #whole: Buffer | null = null
@@ -113,7 +118,10 @@ export class Assembler {
     this.#bytesMax = bytesMax
   }
 
-  /** The message, once its last part is here; null before; `violation` where the parts make no sense. */
+  /**
+   * Adds a fragment. Returns the message once it is complete, null until then, and `violation` for inconsistent
+   * fragments.
+   */
   add(total: number, part: Buffer): Buffer | null | 'violation' {
     this.#whole ??= total > this.#bytesMax ? null : Buffer.allocUnsafeSlow(total)
     const whole = this.#whole

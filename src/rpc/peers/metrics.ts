@@ -5,7 +5,7 @@ import type { LinkMeters } from '../link/core/index.ts'
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 const STATES: readonly LinkState[] = ['idle', 'connecting', 'open', 'waiting', 'refused']
 
-interface Figures {
+interface LinkStatistics {
   meters: { readonly [Kind in LinkKind]: LinkMeters }
   outgoing: readonly { kind: LinkKind; state: LinkState; bufferedBytes: number; pending: number }[]
   incoming: { open: number; pending: number; bufferedBytes: number }
@@ -13,25 +13,38 @@ interface Figures {
   localCalls: number
 }
 
-export function collectLinks(sink: MetricSink, figures: Figures): void {
+export function collectLinks(sink: MetricSink, statistics: LinkStatistics): void {
   for (const kind of KINDS) {
-    const links = figures.outgoing.filter((link) => link.kind === kind)
+    const links = statistics.outgoing.filter((link) => link.kind === kind)
     for (const state of STATES) {
       const count = links.filter((link) => link.state === state).length
-      sink.gauge('flockmq_rpc_links', 'Links that this node opened, by state', count, { kind, state })
+      sink.gauge('flockmq_rpc_links', 'Outgoing RPC links, by kind and state.', count, { kind, state })
     }
     const buffered = links.reduce((sum, link) => sum + link.bufferedBytes, 0)
-    sink.gauge('flockmq_rpc_buffered_bytes', 'Sent or waiting, and not acknowledged by the peer', buffered, { kind })
+    sink.gauge(
+      'flockmq_rpc_buffered_bytes',
+      'Bytes on outgoing RPC links that are unsent or unacknowledged.',
+      buffered,
+      { kind },
+    )
     const pending = links.reduce((sum, link) => sum + link.pending, 0)
-    sink.gauge('flockmq_rpc_calls_pending', 'Calls that wait for an answer of a peer', pending, { kind })
-    collectMeters(sink, figures.meters[kind], { kind })
+    sink.gauge('flockmq_rpc_calls_pending', 'Outgoing RPC calls that are waiting for a response.', pending, { kind })
+    collectMeters(sink, statistics.meters[kind], { kind })
   }
-  const { incoming, counts, localCalls } = figures
-  sink.gauge('flockmq_rpc_incoming_links', 'Connections of peers that have proven who they are', incoming.open)
-  sink.gauge('flockmq_rpc_incoming_calls_pending', 'Calls of peers that this node works on', incoming.pending)
-  sink.gauge('flockmq_rpc_incoming_buffered_bytes', 'Answers that peers have not acknowledged', incoming.bufferedBytes)
-  sink.counter('flockmq_rpc_local_calls_total', 'Calls for this very node', localCalls)
-  const help = 'Messages that could not be handled'
+  const { incoming, counts, localCalls } = statistics
+  sink.gauge('flockmq_rpc_incoming_links', 'Authenticated RPC connections from other nodes.', incoming.open)
+  sink.gauge(
+    'flockmq_rpc_incoming_calls_pending',
+    'RPC calls from other nodes that are being served.',
+    incoming.pending,
+  )
+  sink.gauge(
+    'flockmq_rpc_incoming_buffered_bytes',
+    'Bytes of RPC responses that are unsent or unacknowledged.',
+    incoming.bufferedBytes,
+  )
+  sink.counter('flockmq_rpc_local_calls_total', 'RPC calls that this node made to itself.', localCalls)
+  const help = 'RPC messages that could not be handled, by reason.'
   for (const [reason, count] of Object.entries(counts)) {
     sink.counter('flockmq_rpc_errors_total', help, count, { reason })
   }
@@ -40,26 +53,34 @@ export function collectLinks(sink: MetricSink, figures: Figures): void {
 function collectMeters(sink: MetricSink, meters: LinkMeters, labels: { kind: LinkKind }): void {
   const count = (name: string, help: string, value: number, more: { [name: string]: string } = {}) =>
     sink.counter(`flockmq_rpc_${name}_total`, help, value, { ...labels, ...more })
-  count('frames_sent', 'Frames written to connections', meters.framesSent)
-  count('frames_received', 'Frames taken in order', meters.framesReceived)
-  count('bytes_sent', 'Bytes of frames written', meters.bytesSent)
-  count('bytes_received', 'Bytes of bodies of frames received', meters.bytesReceived)
-  count('messages_sent', 'Messages in frames', meters.messagesSent)
-  count('messages_received', 'Messages taken out of frames', meters.messagesReceived)
-  count('frames_resent', 'Frames sent again after a reconnect', meters.framesResent)
-  count('frames_duplicate', 'Frames that came twice, and were dropped', meters.framesDuplicate)
-  count('acks_alone', 'Acknowledgements that no frame carried', meters.acksAlone)
-  count('connections_opened', 'Connections that passed the handshake', meters.connectionsOpened)
-  count('connections_broken', 'Open connections that ended', meters.connectionsBroken)
-  count('attempts_failed', 'Connections that never opened', meters.attemptsFailed)
-  count('violations', 'Packets that made no sense, from strangers too', meters.violations)
-  count('refusals', 'Handshakes refused', meters.refusals)
-  count('sessions_lost', 'Sessions given up: a peer started again, or is gone', meters.sessionsLost)
-  const discarded = 'Messages given up or not taken, by reason'
+  count('frames_sent', 'RPC frames sent, including resent ones.', meters.framesSent)
+  count('frames_received', 'RPC frames received, excluding duplicates.', meters.framesReceived)
+  count('bytes_sent', 'Bytes of RPC frames sent, including headers.', meters.bytesSent)
+  count('bytes_received', 'Bytes of RPC frame bodies received.', meters.bytesReceived)
+  count('messages_sent', 'RPC messages sent.', meters.messagesSent)
+  count('messages_received', 'RPC messages received.', meters.messagesReceived)
+  count('frames_resent', 'RPC frames sent again after a reconnect.', meters.framesResent)
+  count('frames_duplicate', 'Duplicate RPC frames that were dropped.', meters.framesDuplicate)
+  count('acks_alone', 'RPC acknowledgements and pings sent without a frame to carry them.', meters.acksAlone)
+  count('connections_opened', 'RPC connections that completed the handshake.', meters.connectionsOpened)
+  count('connections_broken', 'Established RPC connections that closed or broke.', meters.connectionsBroken)
+  count('attempts_failed', 'RPC connection attempts that failed.', meters.attemptsFailed)
+  count(
+    'violations',
+    'Malformed or unexpected RPC packets, including those from unauthenticated peers.',
+    meters.violations,
+  )
+  count('refusals', 'RPC handshakes that were refused.', meters.refusals)
+  count(
+    'sessions_lost',
+    'RPC link sessions discarded because the peer restarted, lost the session or was removed.',
+    meters.sessionsLost,
+  )
+  const discarded = 'RPC messages discarded with a lost session or rejected by a full buffer, by reason.'
   count('messages_dropped', discarded, meters.messagesDiscarded, { reason: 'session-lost' })
   count('messages_dropped', discarded, meters.messagesRefused, { reason: 'buffer-full' })
-  count('bytes_discarded', 'Bodies given up with their session', meters.bytesDiscarded)
-  sink.histogram('flockmq_rpc_batch_messages', 'Messages in a frame', meters.batchMessages, labels)
-  const queued = 'From the first message of a frame until it was written'
+  count('bytes_discarded', 'Bytes of RPC frame bodies discarded with a lost session.', meters.bytesDiscarded)
+  sink.histogram('flockmq_rpc_batch_messages', 'Number of messages per RPC frame.', meters.batchMessages, labels)
+  const queued = 'Time from queuing the first message of an RPC frame until the frame was sent.'
   sink.histogram('flockmq_rpc_queue_seconds', queued, meters.queueSeconds, labels)
 }

@@ -7,9 +7,10 @@ import { Caller } from './client-calls.ts'
 import type { PeersContext } from './context.ts'
 import { Wake } from './deadline-timer.ts'
 import { Outlet } from './frame-sender.ts'
+import { LinkLog } from './link-log.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
 
-/** The link that this node opened to one peer: machine, connection, and the calls that wait for answers. */
+/** Drives one outgoing link: the initiator state machine, its connection, and the calls waiting for responses. */
 export class OutgoingLink {
   readonly caller: Caller
   readonly kind: LinkKind
@@ -17,8 +18,9 @@ export class OutgoingLink {
   readonly #peer: HostId
   readonly #addressOf: () => string
   readonly #machine: Initiator
-  readonly #outlet: Outlet
+  readonly #sender: Outlet
   readonly #wake: Wake
+  readonly #log: LinkLog
   readonly #reader = new BodyReader()
   readonly #assembler: Assembler
   readonly #head = { channel: 0, id: 0, extra: 0 }
@@ -30,13 +32,14 @@ export class OutgoingLink {
     this.#peer = peer
     this.kind = kind
     this.#addressOf = addressOf
+    this.#log = new LinkLog(context, peer, kind)
     const { clock, schedule, random, authenticator, cluster, node, incarnation, deadlines, defer } = context
     const options = context.links[kind]
     const meters = context.meters[kind]
     const shared = { ...options, meters }
     this.#machine = new Initiator({ ...shared, cluster, node, incarnation, peer, kind, random, authenticator })
     this.#assembler = new Assembler(options.messageBytesMax)
-    this.#outlet = new Outlet({
+    this.#sender = new Outlet({
       ...shared,
       nowMs: clock.monotonic,
       schedule,
@@ -44,7 +47,7 @@ export class OutgoingLink {
       bufferedBytes: () => this.#machine.bufferedBytes,
     })
     this.caller = new Caller({
-      outlet: this.#outlet,
+      sender: this.#sender,
       deadlines,
       nowMs: clock.monotonic,
       defer,
@@ -60,12 +63,12 @@ export class OutgoingLink {
   }
 
   get bufferedBytes(): number {
-    return this.#outlet.bufferedBytes
+    return this.#sender.bufferedBytes
   }
 
   send<Message>(channel: MessageChannel<Message>, message: Message): SendResult {
     this.#head.channel = channel.number
-    return this.#outlet.write(TYPE.send, this.#head, channel.message, message)
+    return this.#sender.write(TYPE.send, this.#head, channel.message, message)
   }
 
   hint(): void {
@@ -78,7 +81,7 @@ export class OutgoingLink {
   }
 
   flush(): void {
-    this.#outlet.flush()
+    this.#sender.flush()
   }
 
   close(reason: DiscardReason): void {
@@ -99,7 +102,10 @@ export class OutgoingLink {
     }
     if (ready.lost !== null) this.#lost(ready.lost.reason, ready.lost.frames)
     if (ready.clock !== null) clockCompared(this.#peer, ready.clock)
-    if (ready.state !== null) this.#context.stateChanged(this.#peer, this.kind, ready.state)
+    if (ready.state !== null) {
+      this.#log.stateChanged(ready.state)
+      this.#context.stateChanged(this.#peer, this.kind, ready.state)
+    }
     this.#wake.at(this.#machine.wakeAtMs)
   }
 
@@ -118,11 +124,14 @@ export class OutgoingLink {
 
   #closed(connection: number, reason: string): void {
     if (connection === this.#connection) this.#wire = null
-    this.#context.log.debug({ peer: this.#peer, kind: this.kind, reason }, 'A link was broken')
+    this.#context.log.debug({ host: this.#peer, kind: this.kind, reason }, `Connection to node ${this.#peer} failed`)
     this.#step({ type: 'closed', connection })
   }
 
-  /** Where the link goes on, its next connection brings what is missing, and says that it is late. */
+  /**
+   * Closes the connection. If the link continues, the connection is reset, so that pending frames only arrive on the
+   * next one, flagged as late.
+   */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()
     else this.#wire?.reset()
@@ -140,7 +149,7 @@ export class OutgoingLink {
     }
   }
 
-  /** False where it makes no sense. */
+  /** Dispatches one message or fragment. Returns false if it is invalid. */
   #message(reader: BodyReader): boolean {
     this.#context.meters[this.kind].messagesReceived++
     if (reader.type !== TYPE.part) return this.caller.received(reader)
@@ -154,18 +163,21 @@ export class OutgoingLink {
 
   #lost(reason: DiscardReason, frames: readonly OutFrame[]): void {
     this.#assembler.clear()
-    const open = this.#outlet.discard()
+    const open = this.#sender.discard()
     this.#discard(reason, open === null ? frames : [...frames, open])
     const text =
       reason === 'closed'
         ? 'The node is closing'
-        : `Node "${this.#peer}" has started again or forgotten the link; the call may have been applied`
+        : `Node "${this.#peer}" restarted or lost the link session; the call may have been applied`
     this.caller.fail(new BrokerError(reason === 'closed' ? 'CLOSED' : 'UNAVAILABLE', text))
   }
 
-  /** One-way messages are handed back to whoever wants to know; the calls' own callbacks speak for them. */
+  /**
+   * Reports the discarded one-way messages to their observers. Discarded calls are reported through their callbacks
+   * instead.
+   */
   #discard(reason: DiscardReason, frames: readonly OutFrame[]): void {
-    const { meters, links, handlers, log } = this.#context
+    const { meters, links, handlers } = this.#context
     const counts = meters[this.kind]
     const reader = new BodyReader()
     const assembler = new Assembler(links[this.kind].messageBytesMax)
@@ -189,8 +201,6 @@ export class OutgoingLink {
       }
     }
     counts.messagesDiscarded += messages
-    if (messages > 0 && reason !== 'closed') {
-      log.warn({ peer: this.#peer, kind: this.kind, messages, reason }, 'Messages for a node were given up')
-    }
+    if (messages > 0 && reason !== 'closed') this.#log.discarded(messages, reason)
   }
 }

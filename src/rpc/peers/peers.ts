@@ -44,7 +44,10 @@ type LinkWatcher = (node: HostId, kind: LinkKind, state: LinkState) => void
 
 const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
 
-/** The other nodes: a link of each kind to each of them, dialled when the first message goes out; and this very node. */
+/**
+ * Implements {@link Peers} with one link per kind to each node, dialled on first use. Calls to the local node bypass
+ * the links.
+ */
 export class LinkedPeers implements Peers {
   readonly node: HostId
   readonly clocks: ComparedClocks
@@ -53,15 +56,11 @@ export class LinkedPeers implements Peers {
   readonly #local: Local
   readonly #probe: PortProbe
   readonly #peers = new Map<HostId, Peer>()
-  /** Links that were refused, and have not been open since. */
-  readonly #refused = new Set<string>()
-  /** Links that were open when last heard of. */
-  readonly #open = new Set<string>()
   readonly #banned = new Set<HostId>()
   readonly #watchers = new Set<LinkWatcher>()
   readonly #counts = { unreadable: 0, unknown: 0, unanswered: 0 }
   #flushing: Outlet[] = []
-  #gathering: (() => void)[] = []
+  #beforeFrames: (() => void)[] = []
   #flushPlanned = false
   #draining = false
   #closed = false
@@ -78,7 +77,7 @@ export class LinkedPeers implements Peers {
       meters: { raft: new LinkMeters(), deliveries: new LinkMeters(), bulk: new LinkMeters() },
       handlers,
       deadlines,
-      schedule: (outlet) => this.#schedule(outlet),
+      schedule: (sender) => this.#schedule(sender),
       stateChanged: (peer, kind, state) => this.#stateChanged(peer, kind, state),
       clockCompared: (peer, verdict) => this.clocks.compared(peer, verdict),
       unreadable: () => counts.unreadable++,
@@ -108,10 +107,7 @@ export class LinkedPeers implements Peers {
     const peer = this.#peers.get(node)
     this.#peers.delete(node)
     this.clocks.forget(node)
-    for (const [kind, link] of peer?.links ?? []) {
-      this.#refused.delete(`${node} ${kind}`)
-      link.close('incarnation-gone')
-    }
+    for (const link of peer?.links.values() ?? []) link.close('incarnation-gone')
     this.#incoming.forget(node)
   }
 
@@ -151,7 +147,7 @@ export class LinkedPeers implements Peers {
   }
 
   beforeFrames(callback: () => void): void {
-    this.#gathering.push(callback)
+    this.#beforeFrames.push(callback)
     this.#planFlush()
   }
 
@@ -163,7 +159,7 @@ export class LinkedPeers implements Peers {
     callback: AnswerCallback<Answer>,
   ): PendingCall {
     const { deadlineMs } = options
-    assert(deadlineMs > 0, 'A call has time')
+    assert(deadlineMs > 0, 'The deadline of a call must be positive')
     const link = to === this.node ? null : this.#link(to, channel.kind)
     if (this.#closed || (link === null && to !== this.node)) {
       const error = this.#unreachable(to, channel.name)
@@ -217,12 +213,15 @@ export class LinkedPeers implements Peers {
     return () => void this.#watchers.delete(watcher)
   }
 
-  /** A connection came in at the listener. */
+  /** Handles a connection that the listener has accepted. */
   accept(wire: AcceptedWire): WireEvents {
     return this.#incoming.accept(wire)
   }
 
-  /** From now on new calls are refused; true once none is under way, and every peer has what was sent to it. */
+  /**
+   * Starts rejecting new calls. Returns true once no incoming call is pending and connected peers have acknowledged
+   * everything.
+   */
   drain(): boolean {
     this.#draining = true
     if (this.#incoming.pending > 0 || this.#incoming.bufferedBytes > 0) return false
@@ -232,7 +231,7 @@ export class LinkedPeers implements Peers {
     return true
   }
 
-  /** What is under way fails with CLOSED; what was not acknowledged is reported. */
+  /** Closes all links. Pending calls fail with CLOSED, and unacknowledged messages are reported as discarded. */
   close(): void {
     if (this.#closed) return
     this.#flush()
@@ -280,11 +279,11 @@ export class LinkedPeers implements Peers {
 
   #unreachable(to: HostId, name: string): BrokerError {
     if (this.#closed) return new BrokerError('CLOSED', `Cannot send "${name}": this node is closing`)
-    return new BrokerError('UNAVAILABLE', `Cannot send "${name}": node "${to}" is not known here`)
+    return new BrokerError('UNAVAILABLE', `Cannot send "${name}": node "${to}" is not a known peer`)
   }
 
-  #schedule(outlet: Outlet): void {
-    this.#flushing.push(outlet)
+  #schedule(sender: Outlet): void {
+    this.#flushing.push(sender)
     this.#planFlush()
   }
 
@@ -295,15 +294,15 @@ export class LinkedPeers implements Peers {
   }
 
   #flush(): void {
-    const gathering = this.#gathering
-    this.#gathering = []
-    for (const callback of gathering) callback()
+    const callbacks = this.#beforeFrames
+    this.#beforeFrames = []
+    for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // Who began to gather only now must not wait until something else is sent.
-    if (this.#gathering.length > 0) this.#planFlush()
-    const outlets = this.#flushing
+    // A callback may have registered another one, which needs its own flush.
+    if (this.#beforeFrames.length > 0) this.#planFlush()
+    const senders = this.#flushing
     this.#flushing = []
-    for (const outlet of outlets) outlet.flush()
+    for (const sender of senders) sender.flush()
   }
 
   #startTicking(): void {
@@ -322,21 +321,6 @@ export class LinkedPeers implements Peers {
   }
 
   #stateChanged(peer: HostId, kind: LinkKind, state: LinkState): void {
-    const { log } = this.#context
-    const link = `${peer} ${kind}`
-    if (state === 'open') {
-      this.#open.add(link)
-      log.info({ peer, kind }, 'Connected to a node')
-    } else if (this.#open.delete(link) && !this.#closed) log.warn({ peer, kind }, 'The connection to a node broke')
-    if (state === 'open') this.#refused.delete(link)
-    // It is tried again and again: once is enough to say.
-    if (state === 'refused' && !this.#refused.has(link)) {
-      this.#refused.add(link)
-      log.warn(
-        { peer, kind },
-        'A node does not accept this one: secret, cluster, an old life, or its address has a new node',
-      )
-    }
     for (const watcher of this.#watchers) watcher(peer, kind, state)
   }
 }

@@ -9,21 +9,21 @@ import { type BodyReader, TYPE } from './message.ts'
 
 export interface AnswererContext {
   from: HostId
-  outlet: Outlet
+  sender: Outlet
   handlers: Handlers
   nowMs: () => number
-  /** True once this node drains: it takes no new requests. */
+  /** True once this node is draining and rejects new requests. */
   draining: () => boolean
-  /** Counts what no handler takes, and what cannot be read. */
+  /** Counts a message without a handler. `unreadable` counts one that could not be decoded. */
   unknown: () => void
   unreadable: () => void
-  /** Counts answers that found no room; their callers wait until the deadline. */
+  /** Counts a response dropped because the send buffer was full. Its caller waits until the deadline. */
   unanswered: () => void
-  /** Streams at the same time. */
+  /** Maximum concurrent streams. */
   streamsMax: number
 }
 
-/** The requests and streams of one peer's session that this node works on. */
+/** The server side of one link session. It dispatches incoming messages, requests and streams to their handlers. */
 export class Answerer {
   readonly #context: AnswererContext
   readonly #calls = new Map<number, Call>()
@@ -42,7 +42,7 @@ export class Answerer {
     return this.#sinks.size
   }
 
-  /** A message of the peer; it comes in a frame that is delivered once, perhaps only by a later connection. */
+  /** Handles a message from the peer. `late` is true if its frame was pending when a connection broke. */
   received(message: BodyReader, late: boolean): void {
     switch (message.type) {
       case TYPE.send:
@@ -65,13 +65,13 @@ export class Answerer {
     }
   }
 
-  /** The peer acknowledged something: there may be room again. */
+  /** Resumes paused streams if an acknowledgement has freed enough buffer space. */
   drained(): void {
-    if (!this.#context.outlet.roomy) return
+    if (!this.#context.sender.roomy) return
     for (const sink of this.#sinks.values()) sink.poke()
   }
 
-  /** The session is lost: nobody waits for anything any more. */
+  /** Cancels all calls and streams, because the session was lost. */
   close(): void {
     const all = [...this.#calls.values(), ...this.#sinks.values()]
     this.#calls.clear()
@@ -79,7 +79,7 @@ export class Answerer {
     for (const each of all) each.cancelledByPeer()
   }
 
-  /** `type` is answer or fail. */
+  /** Sends the response or error of a call, unless it has already completed or was cancelled. */
   settle<Value>(call: Call, type: typeof TYPE.answer | typeof TYPE.fail, codec: Codec<Value>, value: Value): void {
     if (!this.#calls.delete(call.id)) return
     this.#write(type, call.id, codec, value)
@@ -87,20 +87,20 @@ export class Answerer {
 
   chunk(sink: Sink, codec: Codec<unknown>, value: unknown): void {
     this.#head.id = sink.id
-    const result = this.#context.outlet.write(TYPE.chunk, this.#head, codec, value)
+    const result = this.#context.sender.write(TYPE.chunk, this.#head, codec, value)
     if (result === 'accepted') return
     const why = result === 'too-large' ? 'a chunk is too large for a link' : "the link's buffer is full"
-    sink.fail(new BrokerError('OVERLOADED', `The stream cannot go on: ${why}`))
+    sink.fail(new BrokerError('OVERLOADED', `Cannot continue the stream: ${why}`))
   }
 
   endStream(sink: Sink, error: BrokerError | null): void {
     if (!this.#sinks.delete(sink.id)) return
-    if (error === null) this.#context.outlet.signal(TYPE.end, sink.id, 0)
+    if (error === null) this.#context.sender.signal(TYPE.end, sink.id, 0)
     else this.#write(TYPE.fail, sink.id, errorCodec, error)
   }
 
   get roomy(): boolean {
-    return this.#context.outlet.roomy
+    return this.#context.sender.roomy
   }
 
   #send(number: number, payload: Buffer): void {
@@ -167,7 +167,7 @@ export class Answerer {
       return codec.read(message.payload)
     } catch {
       this.#context.unreadable()
-      this.#refuse(message.id, new BrokerError('INVALID_ARGUMENT', 'The request cannot be read'))
+      this.#refuse(message.id, new BrokerError('INVALID_ARGUMENT', 'Cannot decode the request'))
       return UNREADABLE
     }
   }
@@ -186,10 +186,10 @@ export class Answerer {
 
   #write<Value>(type: typeof TYPE.answer | typeof TYPE.fail, id: number, codec: Codec<Value>, value: Value): void {
     this.#head.id = id
-    const result = this.#context.outlet.write(type, this.#head, codec, value)
+    const result = this.#context.sender.write(type, this.#head, codec, value)
     if (result === 'accepted') return
     if (result === 'too-large') {
-      this.#write(TYPE.fail, id, errorCodec, new BrokerError('QUOTA_EXCEEDED', 'The answer is too large for a link'))
+      this.#write(TYPE.fail, id, errorCodec, new BrokerError('QUOTA_EXCEEDED', 'The response is too large for a link'))
     } else this.#context.unanswered()
   }
 }
@@ -201,7 +201,7 @@ function noHandler(channel: number): BrokerError {
 }
 
 function closing(name: string): BrokerError {
-  return new BrokerError('CLOSED', `Cannot take "${name}": the node is stopping; ask another one`)
+  return new BrokerError('CLOSED', `Cannot accept "${name}": the node is stopping; try another node`)
 }
 
 class Call implements IncomingCall<unknown> {
@@ -210,11 +210,11 @@ class Call implements IncomingCall<unknown> {
   readonly id: number
   readonly from: HostId
   readonly deadlineMs: number
-  readonly #answerer: Answerer
+  readonly #serverCalls: Answerer
   readonly #codec: Codec<unknown>
 
-  constructor(answerer: Answerer, id: number, from: HostId, deadlineMs: number, codec: Codec<unknown>) {
-    this.#answerer = answerer
+  constructor(serverCalls: Answerer, id: number, from: HostId, deadlineMs: number, codec: Codec<unknown>) {
+    this.#serverCalls = serverCalls
     this.id = id
     this.from = from
     this.deadlineMs = deadlineMs
@@ -222,11 +222,11 @@ class Call implements IncomingCall<unknown> {
   }
 
   answer(value: unknown): void {
-    this.#answerer.settle(this, TYPE.answer, this.#codec, value)
+    this.#serverCalls.settle(this, TYPE.answer, this.#codec, value)
   }
 
   fail(error: BrokerError): void {
-    this.#answerer.settle(this, TYPE.fail, errorCodec, error)
+    this.#serverCalls.settle(this, TYPE.fail, errorCodec, error)
   }
 
   cancelledByPeer(): void {
@@ -241,15 +241,15 @@ class Sink implements StreamSink<unknown> {
   onReady: (() => void) | null = null
   readonly id: number
   readonly from: HostId
-  readonly #answerer: Answerer
+  readonly #serverCalls: Answerer
   readonly #codec: Codec<unknown>
   #credit: number
   #ended = false
-  /** Said that it is not ready, so that it is told when it is. */
+  /** True if `ready` last returned false, so `onReady` must be called when that changes. */
   #waiting = false
 
-  constructor(answerer: Answerer, id: number, from: HostId, credit: number, codec: Codec<unknown>) {
-    this.#answerer = answerer
+  constructor(serverCalls: Answerer, id: number, from: HostId, credit: number, codec: Codec<unknown>) {
+    this.#serverCalls = serverCalls
     this.id = id
     this.from = from
     this.#credit = credit
@@ -258,16 +258,16 @@ class Sink implements StreamSink<unknown> {
 
   get ready(): boolean {
     if (this.#ended || this.cancelled) return false
-    const ready = this.#credit > 0 && this.#answerer.roomy
+    const ready = this.#credit > 0 && this.#serverCalls.roomy
     this.#waiting = !ready
     return ready
   }
 
   write(chunk: unknown): void {
     if (this.cancelled) return
-    assert(!this.#ended, 'A stream that has ended takes no chunk')
+    assert(!this.#ended, 'Cannot write to a stream that has ended')
     this.#credit -= this.#codec.bytes(chunk)
-    this.#answerer.chunk(this, this.#codec, chunk)
+    this.#serverCalls.chunk(this, this.#codec, chunk)
   }
 
   end(): void {
@@ -296,6 +296,6 @@ class Sink implements StreamSink<unknown> {
   #end(error: BrokerError | null): void {
     if (this.#ended || this.cancelled) return
     this.#ended = true
-    this.#answerer.endStream(this, error)
+    this.#serverCalls.endStream(this, error)
   }
 }

@@ -1,30 +1,30 @@
 import type { HostId } from '../../base/ids.ts'
 
-/** One running instance of a service, as its member of the service's agent says. A hint: it may be gone by now. */
+/** One instance of a service, as advertised in the overlay. It may have stopped since. */
 export interface ServiceInstance {
   /** Such as `dist`, `inbox`, `retain`, `mqtt`. */
   service: string
-  /** Unique within the service, and never used again. */
+  /** Unique within the service, and never reused. */
   id: string
   node: HostId
-  /** `host:port` of the node's rpc listener. */
+  /** `host:port` of the node's RPC listener. */
   address: string
-  /** Of the program. */
+  /** The FlockMQ version that the node runs. */
   version: string
-  /** What traffic rules choose by. */
+  /** The tags by which traffic rules select the instance. */
   tags: readonly string[]
-  /** What clients are told that should come to it; null: nothing. */
+  /** The MQTT Server Reference for redirecting clients to this instance, or null if it has none. */
   reference: string | null
-  /** Share of the work relative to the others; 0 = only when asked for by id. */
+  /** The instance's relative share of the work. With 0, it is never chosen automatically. */
   weight: number
-  /** True: finishes what it has, gets no new work. */
+  /** True if the instance is finishing its current work and accepts no more. */
   draining: boolean
-  /** What the instance says about itself, 0 (idle) to 1 (full). */
+  /** Self-reported load, from 0 (idle) to 1 (full). */
   load: number
 }
 
-/** What is known about instances, of every node. */
+/** Looks up the instances of a service across the cluster. */
 export interface ServiceRegistry {
-  /** All instances of the service, draining ones too, by id. The same array until something changes. */
+  /** Returns all instances sorted by id, including draining ones. The array is the same until something changes. */
   instances(service: string): readonly ServiceInstance[]
 }

@@ -3,17 +3,17 @@ import { rendezvous } from './rendezvous.ts'
 
 /** Tenants whose name begins with `prefix` are served by instances with `tag`. */
 export interface TrafficRule {
-  /** Of several that fit, the longest counts. {@link EVERY_TENANT}: those that no other fits. */
+  /** The longest matching prefix wins. {@link EVERY_TENANT} applies to tenants that match no other rule. */
   prefix: string
   tag: string
-  /** What becomes of clients that cannot be sent to such an instance: any other one serves them, or none. */
+  /** What to do if a client cannot be redirected to a tagged instance: serve it on any instance, or refuse it. */
   otherwise: 'any' | 'none'
 }
 
-/** In place of a prefix. No tenant's name has it. */
+/** The prefix of the default rule. No tenant name can contain it. */
 export const EVERY_TENANT = '*'
 
-/** Which instances of one service are for which tenants. */
+/** Applies traffic rules to choose the instances of one service that serve a tenant. */
 export class ServiceDirectory {
   readonly #registry: ServiceRegistry
   readonly #service: string
@@ -24,7 +24,7 @@ export class ServiceDirectory {
     this.#service = service
   }
 
-  /** Adds the rule, or replaces that of its prefix. */
+  /** Adds a rule, replacing any with the same prefix. */
   set(rule: TrafficRule): void {
     this.#rules.set(rule.prefix, rule)
   }
@@ -33,12 +33,12 @@ export class ServiceDirectory {
     this.#rules.delete(prefix)
   }
 
-  /** By prefix. */
+  /** All rules, sorted by prefix. */
   get rules(): TrafficRule[] {
     return [...this.#rules.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1))
   }
 
-  /** Null: any instance serves the tenant. */
+  /** Returns the tenant's rule, or null if any instance may serve it. */
   ruleFor(tenant: string): TrafficRule | null {
     if (this.#rules.size === 0) return null
     for (let length = tenant.length; length > 0; length--) {
@@ -48,13 +48,16 @@ export class ServiceDirectory {
     return this.#rules.get(EVERY_TENANT) ?? null
   }
 
-  /** Those that take new work. */
+  /** Returns the instances with this tag that accept new work. */
   tagged(tag: string): ServiceInstance[] {
     const instances = this.#registry.instances(this.#service)
     return instances.filter(({ tags, draining, weight }) => !draining && weight > 0 && tags.includes(tag))
   }
 
-  /** Where a client is to go, the same on every node; null: it cannot be told of any. */
+  /**
+   * Chooses the instance to redirect a client to. All nodes make the same choice. Returns null if no candidate has a
+   * Server Reference.
+   */
   byKey(tag: string, clientId: string): ServiceInstance | null {
     return rendezvous(
       this.tagged(tag).filter(({ reference }) => reference !== null),

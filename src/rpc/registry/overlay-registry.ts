@@ -6,13 +6,13 @@ import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 
 interface Service {
   agent: Agent
-  /** Null: something changed since. */
+  /** The cached instances, or null if they must be rebuilt. */
   instances: readonly ServiceInstance[] | null
 }
 
 /**
- * Instances of services as members of agents of the overlay: one agent a service, one instance a node. An instance is
- * gone with its node; its address is what the node's host tells.
+ * A service registry on top of the overlay. Each service is an agent, and each member node is one instance. An instance
+ * disappears with its node, and its address comes from the node's gossip metadata.
  */
 export class OverlayRegistry implements ServiceRegistry {
   readonly #overlay: Overlay
@@ -38,7 +38,7 @@ export class OverlayRegistry implements ServiceRegistry {
     return known.instances
   }
 
-  /** The own instance; it replaces the one before. */
+  /** Publishes this node's instance of a service, replacing the previous one. */
   announce(instance: ServiceInstance): void {
     this.#service(instance.service).agent.join(metadataOf(instance))
   }
@@ -58,7 +58,7 @@ export class OverlayRegistry implements ServiceRegistry {
     return service
   }
 
-  /** Null: it cannot be reached, or what it tells is not understood. */
+  /** Builds the instance for an agent member. Returns null if the node has no RPC address or the metadata has no id. */
   #instance(service: string, { host, metadata }: AgentMember): ServiceInstance | null {
     const { self } = this.#underlay
     const record = host === self.id ? self : this.#underlay.member(host)
@@ -93,7 +93,7 @@ export function instanceOf(service: string, node: HostId, address: string, metad
   }
 }
 
-/** What is no number from 0 up counts as not told. */
+/** Parses a non-negative number. Returns `absent` for anything else. */
 function numberOf(text: string | undefined, absent: number): number {
   const value = Number(text)
   return text !== undefined && text !== '' && Number.isFinite(value) && value >= 0 ? value : absent

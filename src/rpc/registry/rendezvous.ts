@@ -1,8 +1,8 @@
 import type { ServiceInstance } from './contract.ts'
 
 /**
- * The instance for a key: the same on every node that sees the same instances, and for most keys the same when one comes
- * or goes. Shares are proportional to the weights. Null where there is none.
+ * Chooses the instance for a key by weighted rendezvous hashing, or returns null if there is none. Nodes that see the
+ * same instances choose the same one, and few keys move when an instance is added or removed.
  * Source: Schindelhauer and Schomaker, "Weighted Distributed Hash Tables", SPAA 2005 (logarithmic method).
  */
 export function rendezvous(instances: readonly ServiceInstance[], key: string): ServiceInstance | null {
@@ -10,7 +10,7 @@ export function rendezvous(instances: readonly ServiceInstance[], key: string): 
   let bestScore = Number.NEGATIVE_INFINITY
   for (const instance of instances) {
     if (instance.weight <= 0) continue
-    // In (0, 1): the logarithm is finite and negative.
+    // Map the hash into the open interval (0, 1), so that its logarithm is finite and negative.
     const uniform = (hash(instance.id, hash(key, SEED)) + 0.5) / 0x1_0000_0000
     const score = -instance.weight / Math.log(uniform)
     if (score > bestScore) {

@@ -25,53 +25,56 @@ import {
 } from './packet.ts'
 
 export interface AcceptorOptions {
-  /** By kind, as the initiators have them. */
+  /** Link options by kind. They must match those of the initiators. */
   links: { readonly [Kind in LinkKind]: LinkOptions }
   meters: { readonly [Kind in LinkKind]: LinkMeters }
   cluster: string
   node: HostId
   incarnation: number
   authenticator: Authenticator
-  /** False for nodes that are never let in again. */
+  /** Returns false for banned nodes. */
   admits: (node: HostId) => boolean
-  /** Connections that have not yet proven who they are; beyond that, the oldest is refused. */
+  /** Maximum unauthenticated connections. Above it, the oldest is refused. */
   strangersMax: number
-  /** Sessions, which only peers that have proven themselves open. */
+  /** Maximum number of sessions. Only authenticated peers can create one. */
   sessionsMax: number
 }
 
-/** A peer's session, as long as it is not lost; the host keeps what belongs to it under this object. */
+/** A link session opened by a peer. The driver uses this object as the key for its own per-session state. */
 export interface AcceptedSession {
   readonly peer: HostId
   readonly incarnation: number
   readonly kind: LinkKind
   readonly id: number
-  /** Body bytes that wait for the peer's acknowledgement. */
+  /** Body bytes that the peer has not acknowledged. */
   readonly bufferedBytes: number
 }
 
 export type AcceptorInput =
-  /** A connection came in, under a number of the host's that is never used again. */
+  /** A connection was accepted. The driver gives each connection a unique number. */
   | { type: 'accepted'; connection: number }
   | { type: 'packet'; connection: number; bytes: Buffer }
   | { type: 'closed'; connection: number }
   | { type: 'frame'; session: AcceptedSession; frame: OutFrame }
   | { type: 'consumed'; session: AcceptedSession; bytes: number }
   | { type: 'tick' }
-  /** The node is gone for good. */
+  /** Drops all sessions of a node that was removed. */
   | { type: 'forget'; peer: HostId }
 
 /** Effects, to be performed in this order. */
 export interface AcceptorReady {
   writes: readonly { connection: number; bytes: Buffer }[]
-  /** These have proven who they are. */
+  /** Connections that have just authenticated. */
   proven: readonly number[]
-  /** Close these, after what was written to them. */
+  /** Connections to close after their writes. */
   hangUps: readonly number[]
   lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
-  /** What comparing clocks with peers showed that have proven who they are. */
+  /** Results of clock comparisons with authenticated peers. */
   clocks: readonly { peer: HostId; verdict: ClockVerdict }[]
-  /** Bodies that came, in order, and whether they are {@link FramePacket.late}. Answer with `consumed`. */
+  /**
+   * Received frame bodies, in order, with their {@link FramePacket.late} flag. Report each as `consumed` after
+   * processing it.
+   */
   bodies: readonly { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
 
@@ -96,7 +99,7 @@ class Session implements AcceptedSession {
   }
 }
 
-interface Stranger {
+interface PendingHandshake {
   phase: 'silent' | 'challenged'
   deadlineMs: number
   packet: HelloPacket | null
@@ -106,14 +109,14 @@ interface Stranger {
 }
 
 /**
- * The side of all links that listens: connections of any peer, and the sessions that they belong to. A session outlives
- * its connections; it ends when its peer comes back in a new life, has lost it, or is gone for good.
+ * The state machine for the accepting side of all links. It authenticates connections and attaches them to sessions. A
+ * session survives reconnects, and ends when the peer restarts, loses the session, or is removed.
  */
 export class Acceptor {
   readonly #options: AcceptorOptions
-  readonly #strangers = new Map<number, Stranger>()
+  readonly #handshakes = new Map<number, PendingHandshake>()
   readonly #connections = new Map<number, Session>()
-  /** By peer, then by kind. */
+  /** Sessions by peer, then by link kind. */
   readonly #sessions = new Map<HostId, Map<LinkKind, Session>>()
   #ready: MutableReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
@@ -124,19 +127,19 @@ export class Acceptor {
     this.#options = options
   }
 
-  /** When to step with `tick` at the latest. */
+  /** The latest time at which the next `tick` is needed. */
   get wakeAtMs(): number {
     return this.#wakeAtMs
   }
 
-  /** Connections that have proven who they are. */
+  /** Number of authenticated connections. */
   get openConnections(): number {
     return this.#connections.size
   }
 
   /**
-   * @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared
-   * @param time cluster time, where this node has a clock for it
+   * @param wallMs the wall clock in ms since 1970, or 0 to neither send nor compare it
+   * @param time cluster time, if this node has a cluster clock
    */
   step(input: AcceptorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     this.#wallMs = wallMs
@@ -157,7 +160,7 @@ export class Acceptor {
       case 'consumed':
         if (this.#isCurrent(input.session)) {
           input.session.flow.consumed(input.bytes, nowMs)
-          this.#take(input.session, nowMs)
+          this.#flush(input.session, nowMs)
         }
         break
       case 'tick':
@@ -171,7 +174,7 @@ export class Acceptor {
     }
   }
 
-  /** Takes the pending effects. */
+  /** Returns and clears the pending effects. */
   ready(): AcceptorReady {
     const ready = this.#ready
     this.#ready = emptyReady()
@@ -179,11 +182,12 @@ export class Acceptor {
   }
 
   #accept(connection: number, nowMs: number): void {
-    // A node needs a moment only; who says nothing would stay as long as it may, and keep nodes away.
-    const oldest = this.#strangers.keys().next()
-    if (this.#strangers.size >= this.#options.strangersMax) this.#refuse(oldest.value!, 'busy')
+    // Evict the oldest rather than refuse the newest. A real node authenticates quickly, while idle connections would
+    // otherwise hold all slots.
+    const oldest = this.#handshakes.keys().next()
+    if (this.#handshakes.size >= this.#options.strangersMax) this.#refuse(oldest.value!, 'busy')
     const deadlineMs = nowMs + this.#options.links.bulk.handshakeMsMax
-    this.#strangers.set(connection, {
+    this.#handshakes.set(connection, {
       phase: 'silent',
       deadlineMs,
       packet: null,
@@ -196,16 +200,16 @@ export class Acceptor {
 
   #packet(connection: number, bytes: Buffer, nowMs: number): void {
     const session = this.#connections.get(connection)
-    const stranger = this.#strangers.get(connection)
-    if (session === undefined && stranger === undefined) return
+    const handshake = this.#handshakes.get(connection)
+    if (session === undefined && handshake === undefined) return
     const packet = decodePacket(bytes)
     if (session !== undefined) this.#frame(session, packet, nowMs)
-    else if (packet?.type === 'hello' && stranger!.phase === 'silent') {
-      this.#challenge(connection, stranger!, packet, bytes)
-      stranger!.challengedMs = nowMs
-    } else if (packet?.type === 'proof' && stranger!.phase === 'challenged') {
-      this.#admit(connection, stranger!, packet, nowMs)
-    } else this.#violation(connection, stranger!.packet?.kind ?? 'bulk')
+    else if (packet?.type === 'hello' && handshake!.phase === 'silent') {
+      this.#challenge(connection, handshake!, packet, bytes)
+      handshake!.challengedMs = nowMs
+    } else if (packet?.type === 'proof' && handshake!.phase === 'challenged') {
+      this.#admit(connection, handshake!, packet, nowMs)
+    } else this.#violation(connection, handshake!.packet?.kind ?? 'bulk')
   }
 
   #frame(session: Session, packet: Packet | null, nowMs: number): void {
@@ -218,28 +222,28 @@ export class Acceptor {
       const { body, late } = packet as FramePacket
       this.#ready.bodies.push({ session, body, late })
     }
-    this.#take(session, nowMs)
+    this.#flush(session, nowMs)
   }
 
-  #challenge(connection: number, stranger: Stranger, hello: HelloPacket, bytes: Buffer): void {
+  #challenge(connection: number, handshake: PendingHandshake, hello: HelloPacket, bytes: Buffer): void {
     const { cluster, node, incarnation, authenticator } = this.#options
     if (hello.version !== LINK_VERSION) this.#refuse(connection, 'version')
     else if (hello.cluster !== cluster) this.#refuse(connection, 'wrong-cluster')
     else if (hello.target !== node) this.#refuse(connection, 'wrong-node')
     else {
-      stranger.phase = 'challenged'
-      stranger.packet = hello
-      stranger.hello = Buffer.from(bytes)
+      handshake.phase = 'challenged'
+      handshake.packet = hello
+      handshake.hello = Buffer.from(bytes)
       const nonce = authenticator.nonce()
-      stranger.challenge = encodeChallenge({ node, incarnation, nonce, wallMs: this.#wallMs, time: this.#time })
-      this.#ready.writes.push({ connection, bytes: stranger.challenge })
+      handshake.challenge = encodeChallenge({ node, incarnation, nonce, wallMs: this.#wallMs, time: this.#time })
+      this.#ready.writes.push({ connection, bytes: handshake.challenge })
     }
   }
 
-  #admit(connection: number, stranger: Stranger, proof: SealedTerms, nowMs: number): void {
-    const hello = stranger.packet!
+  #admit(connection: number, handshake: PendingHandshake, proof: SealedTerms, nowMs: number): void {
+    const hello = handshake.packet!
     const { authenticator } = this.#options
-    const signed = transcript('initiator', stranger.hello, stranger.challenge, proof.terms)
+    const signed = transcript('initiator', handshake.hello, handshake.challenge, proof.terms)
     if (!authenticator.verify(signed, proof.proof)) {
       this.#refuse(connection, 'not-authenticated')
       return
@@ -249,7 +253,7 @@ export class Acceptor {
       this.#violation(connection, hello.kind)
       return
     }
-    const clock = judgeClocks({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - stranger.challengedMs)
+    const clock = judgeClocks({ wallMs: this.#wallMs, time: this.#time }, offer, nowMs - handshake.challengedMs)
     this.#ready.clocks.push({ peer: hello.node as HostId, verdict: clock })
     if (!clock.agree) {
       this.#refuse(connection, 'clock')
@@ -257,7 +261,7 @@ export class Acceptor {
     }
     const session = this.#sessionFor(connection, hello, offer)
     if (session === null) return
-    this.#strangers.delete(connection)
+    this.#handshakes.delete(connection)
     const established = session !== 'unknown'
     if (established && !this.#attach(connection, session, offer, nowMs)) {
       this.#violation(connection, session.kind)
@@ -265,24 +269,27 @@ export class Acceptor {
     }
     const { seen, credit } = established ? session.flow : { seen: 0, credit: 0 }
     const terms = encodeTerms({ session: offer.session, seen, credit, established, wallMs: 0 })
-    const answer = authenticator.prove(transcript('acceptor', stranger.hello, stranger.challenge, terms))
+    const answer = authenticator.prove(transcript('acceptor', handshake.hello, handshake.challenge, terms))
     this.#ready.writes.push({ connection, bytes: encodeSealed('welcome', terms, answer) })
-    if (established) this.#take(session, nowMs)
+    if (established) this.#flush(session, nowMs)
     else this.#ready.hangUps.push(connection)
   }
 
-  /** `unknown`: the initiator must give up what it offers. Null: it was refused. */
+  /**
+   * Finds or creates the session that the peer offers. Returns `unknown` if the peer must discard that session, and
+   * null if the connection was refused.
+   */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
     const peer = hello.node as HostId
     if (!this.#options.admits(peer)) return this.#refuse(connection, 'stale')
     const sessions = this.#sessions.get(peer)
-    const life = sessions?.values().next().value
-    if (life !== undefined && hello.incarnation < life.incarnation) return this.#refuse(connection, 'stale')
-    if (life !== undefined && hello.incarnation > life.incarnation) this.#forget(peer, 'incarnation-gone')
+    const existing = sessions?.values().next().value
+    if (existing !== undefined && hello.incarnation < existing.incarnation) return this.#refuse(connection, 'stale')
+    if (existing !== undefined && hello.incarnation > existing.incarnation) this.#forget(peer, 'incarnation-gone')
     const known = this.#sessions.get(peer)?.get(hello.kind)
     if (known?.id === offer.session) return known
     if (offer.established) return 'unknown'
-    if (known !== undefined) this.#lose(known, 'session-lost')
+    if (known !== undefined) this.#dropSession(known, 'session-lost')
     if (this.#sessionCount() >= this.#options.sessionsMax) return this.#refuse(connection, 'busy')
     const flow = new Flow(this.#options.links[hello.kind], this.#options.meters[hello.kind])
     const session = new Session(hello, offer.session, flow)
@@ -308,12 +315,13 @@ export class Acceptor {
 
   #push(session: Session, frame: OutFrame, nowMs: number): void {
     session.flow.push(frame)
-    this.#take(session, nowMs)
+    this.#flush(session, nowMs)
   }
 
-  #take(session: Session, nowMs: number): void {
+  #flush(session: Session, nowMs: number): void {
     const connection = session.connection
-    // Requests are let in only while there is room for answers. The initiator has no such rule: both would wait for ever.
+    // Grant credit for requests only while there is buffer space for responses. The initiator must not do the same, or
+    // both sides could deadlock.
     session.flow.granting = session.flow.bufferedBytes * 2 <= this.#options.links[session.kind].bufferBytesMax
     if (connection === null) return
     const writes: Buffer[] = []
@@ -325,23 +333,23 @@ export class Acceptor {
 
   #tick(nowMs: number): void {
     this.#wakeAtMs = Number.POSITIVE_INFINITY
-    for (const [connection, stranger] of this.#strangers) {
-      if (stranger.deadlineMs <= nowMs) this.#hangUp(connection)
-      else this.#wakeAtMs = Math.min(this.#wakeAtMs, stranger.deadlineMs)
+    for (const [connection, handshake] of this.#handshakes) {
+      if (handshake.deadlineMs <= nowMs) this.#hangUp(connection)
+      else this.#wakeAtMs = Math.min(this.#wakeAtMs, handshake.deadlineMs)
     }
     for (const [connection, session] of this.#connections) {
-      // The initiator asks for signs of life; whoever hears none for long has lost it.
+      // The initiator sends keepalive pings, so a long silence means that the connection is broken.
       if (session.flow.check(nowMs) === 'broken') this.#hangUp(connection)
-      else this.#take(session, nowMs)
+      else this.#flush(session, nowMs)
     }
   }
 
   #forget(peer: HostId, reason: DiscardReason): void {
-    for (const session of this.#sessions.get(peer)?.values() ?? []) this.#lose(session, reason)
+    for (const session of this.#sessions.get(peer)?.values() ?? []) this.#dropSession(session, reason)
     this.#sessions.delete(peer)
   }
 
-  #lose(session: Session, reason: DiscardReason): void {
+  #dropSession(session: Session, reason: DiscardReason): void {
     if (session.connection !== null) this.#hangUp(session.connection)
     this.#sessions.get(session.peer)?.delete(session.kind)
     this.#options.meters[session.kind].sessionsLost++
@@ -366,7 +374,7 @@ export class Acceptor {
   }
 
   #closed(connection: number): void {
-    this.#strangers.delete(connection)
+    this.#handshakes.delete(connection)
     const session = this.#connections.get(connection)
     if (session === undefined) return
     this.#connections.delete(connection)

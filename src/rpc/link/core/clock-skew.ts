@@ -6,11 +6,11 @@ import type { ClockSample } from '../../../base/cluster-clock.ts'
  */
 export const CLOCKS_APART_MS_MAX = 60_000
 
-/** What a comparison with a peer's wall clock showed. */
+/** The result of comparing a peer's wall clock with ours. */
 export interface WallComparison {
-  /** False: nothing is exchanged with this peer until they do. */
+  /** False if the clocks are too far apart for a link to open. */
   agree: boolean
-  /** So much is the peer's ahead of this node's at least, in ms; negative: behind. */
+  /** A lower bound on how far the peer's clock is ahead, in ms. Negative if it is behind. */
   aheadMs: number
 }
 
@@ -27,8 +27,8 @@ export interface ClockVerdict extends WallComparison {
 }
 
 /**
- * Compares clocks, both in ms since 1970; 0: not told, as by a node of an older version, which is taken for right.
- * @param peerMs read by the peer at some time within the round trip that has just ended
+ * Compares two wall clocks in ms since 1970. A value of 0, which older releases send, counts as agreement.
+ * @param peerMs read by the peer at some point during the round trip that has just ended
  */
 export function compareClocks(peerMs: number, wallMs: number, roundTripMs: number): WallComparison {
   let aheadMs = 0

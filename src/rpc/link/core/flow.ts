@@ -4,7 +4,7 @@ import type { LinkMeters } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './packet.ts'
 
-/** A frame on its way out. `packet` begins with room for the header. */
+/** An outgoing frame. `packet` starts with space reserved for the header. */
 export interface OutFrame {
   packet: Buffer
   messages: number
@@ -13,35 +13,36 @@ export interface OutFrame {
 }
 
 interface KeptFrame extends OutFrame {
-  /** Body bytes of the session up to and with this frame. */
+  /** Total body bytes in the session up to and including this frame. */
   end: number
 }
 
-/** An open connection that is doubted shows within this that it is alive. */
-const DOUBT_MS_MAX = 1_000
+/** After a hint that the peer may have restarted, an open connection must respond within this time. */
+const PROBE_MS_MAX = 1_000
 
 export type Verdict = 'deliver' | 'nothing' | 'violation'
 
 /**
- * One end of a session: numbers what goes out and keeps it until it is acknowledged; drops by number what came before;
- * grants and obeys credit. It outlives its connections: each one resumes where the last one was broken.
+ * Reliable delivery and flow control for one end of a link session. It numbers outgoing frames and keeps them until
+ * they are acknowledged, drops duplicates, and grants and observes credit. After a reconnect, it resumes from the last
+ * frame that the peer received.
  */
 export class Flow {
-  /** False: what was consumed gives the peer no new credit, because answers to it would find no room. */
+  /** While false, no new credit is granted. Used when there is no buffer space for the responses. */
   granting = true
-  /** Told with acknowledgements that go alone, so that an open link shows a clock that jumped; 0: not told. */
+  /** The wall clock to send with standalone acknowledgements, so that the peer notices a clock step. 0 sends none. */
   wallMs = 0
   readonly #options: LinkOptions
   readonly #meters: LinkMeters
-  /** Frames `#first` and following: not acknowledged, then not sent. */
+  /** The frames from number `#first` on: those not yet acknowledged, followed by those not yet sent. */
   readonly #kept: KeptFrame[] = []
   #head = 0
   #first = 1
-  /** Last number written to the current connection. */
+  /** Number of the last frame written to the current connection. */
   #written = 0
-  /** Last number written to any connection. */
+  /** Number of the last frame written to any connection. */
   #writtenMax = 0
-  /** Last number that was there when a connection broke. */
+  /** Number of the last frame that was queued when a connection broke. Frames up to it are flagged as late. */
   #brokenAt = 0
   #queuedEnd = 0
   #ackedEnd = 0
@@ -51,21 +52,21 @@ export class Flow {
   #receivedEnd = 0
   #consumedEnd = 0
   #credit: number
-  /** What the peer was told last. */
-  readonly #told = { end: 0, credit: 0 }
+  /** The receive position and credit last sent to the peer. */
+  readonly #advertised = { end: 0, credit: 0 }
   #ackDueMs = Number.POSITIVE_INFINITY
   #ackNow = false
-  #heardMs = 0
+  #lastReceivedMs = 0
   #pinged = false
 
   constructor(options: LinkOptions, meters: LinkMeters) {
-    assert(options.windowBytes >= 2 * options.frameBytesMax, 'A window holds two frames at least')
+    assert(options.windowBytes >= 2 * options.frameBytesMax, 'The window must hold at least two frames')
     this.#options = options
     this.#meters = meters
     this.#credit = options.windowBytes
   }
 
-  /** Last number received. */
+  /** Number of the last frame received. */
   get seen(): number {
     return this.#seen
   }
@@ -74,12 +75,12 @@ export class Flow {
     return this.#credit
   }
 
-  /** Body bytes that are kept. */
+  /** Body bytes that are unsent or unacknowledged. */
   get bufferedBytes(): number {
     return this.#queuedEnd - this.#ackedEnd
   }
 
-  /** Frames that are kept, oldest first. */
+  /** Returns the unsent and unacknowledged frames, oldest first. */
   kept(): readonly OutFrame[] {
     return this.#kept.slice(this.#head)
   }
@@ -89,16 +90,19 @@ export class Flow {
     this.#kept.push({ packet: frame.packet, messages: frame.messages, queuedMs: frame.queuedMs, end: this.#queuedEnd })
   }
 
-  /** A new connection, and what the peer said about the session. False where that cannot be. */
+  /**
+   * Resumes on a new connection, given the peer's last received frame and credit. Returns false if these are
+   * impossible.
+   */
   attach(seen: number, credit: number, nowMs: number): boolean {
     if (seen < this.#first - 1 || !this.#trim(seen)) return false
     this.#written = seen
     this.#peerCredit = Math.max(this.#peerCredit, credit)
     this.#attached = true
-    this.#heardMs = nowMs
+    this.#lastReceivedMs = nowMs
     this.#pinged = false
-    // What the last connection had to say about receipts went into the handshake.
-    this.#markTold()
+    // The handshake has already carried our acknowledgement and credit.
+    this.#markAdvertised()
     return true
   }
 
@@ -110,7 +114,7 @@ export class Flow {
   }
 
   receive(frame: FramePacket, nowMs: number): Verdict {
-    this.#heardMs = nowMs
+    this.#lastReceivedMs = nowMs
     this.#pinged = false
     if (!this.#trim(frame.ack)) return 'violation'
     this.#peerCredit = Math.max(this.#peerCredit, frame.credit)
@@ -126,19 +130,19 @@ export class Flow {
     this.#receivedEnd = end
     this.#meters.framesReceived++
     this.#meters.bytesReceived += frame.body.length
-    if (end - this.#told.end >= this.#options.windowBytes / 4) this.#ackNow = true
+    if (end - this.#advertised.end >= this.#options.windowBytes / 4) this.#ackNow = true
     else if (this.#ackDueMs === Number.POSITIVE_INFINITY) this.#ackDueMs = nowMs + this.#options.ackDelayMs
     return 'deliver'
   }
 
-  /** So many bytes of received bodies are dealt with: the peer may send as many more. */
+  /** Marks received body bytes as processed, which returns that much credit to the peer. */
   consumed(bytes: number, nowMs: number): void {
     this.#consumedEnd += bytes
     assert(this.#consumedEnd <= this.#receivedEnd, 'More was consumed than received')
     this.#grant(nowMs)
   }
 
-  /** Puts what may be written to the connection now into `writes`. */
+  /** Appends the packets that can be sent now to `writes`. */
   take(writes: Buffer[], nowMs: number, ping = false): void {
     if (!this.#attached) return
     this.#grant(nowMs)
@@ -157,48 +161,55 @@ export class Flow {
     this.#meters.acksAlone++
   }
 
-  /** What time alone brings about: `ping` = ask for a sign of life (the initiator does), `broken` = too long silent. */
+  /**
+   * Checks the keepalive. Returns `ping` if the initiator should send one, and `broken` if the peer has been silent for
+   * too long.
+   */
   check(nowMs: number): 'fine' | 'ping' | 'broken' {
     const { keepaliveMs, silenceMsMax } = this.#options
-    const plannedMs = this.#heardMs + (this.#pinged ? silenceMsMax : keepaliveMs)
+    const plannedMs = this.#lastReceivedMs + (this.#pinged ? silenceMsMax : keepaliveMs)
     if (nowMs - plannedMs > keepaliveMs) {
-      // This process slept: what the peer said meanwhile has not been read yet, and timers come before sockets.
-      this.#heardMs = nowMs - keepaliveMs
+      // This process stalled. Timers run before socket reads, so the peer's packets may still be unread: do not count
+      // the silence.
+      this.#lastReceivedMs = nowMs - keepaliveMs
       this.#pinged = false
     }
-    const silentMs = nowMs - this.#heardMs
+    const silentMs = nowMs - this.#lastReceivedMs
     if (silentMs >= silenceMsMax) return 'broken'
     if (silentMs < keepaliveMs || this.#pinged) return 'fine'
     this.#pinged = true
     return 'ping'
   }
 
-  /** The peer may have started again without this connection hearing of it: it is asked for a sign of life, now. */
+  /**
+   * Pings the peer immediately and shortens the silence timeout, because it may have restarted without closing the
+   * connection.
+   */
   doubt(writes: Buffer[], nowMs: number): void {
-    this.#heardMs = Math.min(this.#heardMs, nowMs + DOUBT_MS_MAX - this.#options.silenceMsMax)
+    this.#lastReceivedMs = Math.min(this.#lastReceivedMs, nowMs + PROBE_MS_MAX - this.#options.silenceMsMax)
     this.#pinged = true
     this.take(writes, nowMs, true)
   }
 
-  /** Something is not acknowledged, and the peer has not been heard of late. */
+  /** True if frames are unacknowledged and the peer has been silent for a second or more. */
   isHeldUp(nowMs: number): boolean {
-    return this.bufferedBytes > 0 && nowMs - this.#heardMs >= DOUBT_MS_MAX
+    return this.bufferedBytes > 0 && nowMs - this.#lastReceivedMs >= PROBE_MS_MAX
   }
 
   /** When {@link take} or {@link check} should be called at the latest. */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
     const { keepaliveMs, silenceMsMax } = this.#options
-    return Math.min(this.#ackDueMs, this.#heardMs + (this.#pinged ? silenceMsMax : keepaliveMs))
+    return Math.min(this.#ackDueMs, this.#lastReceivedMs + (this.#pinged ? silenceMsMax : keepaliveMs))
   }
 
   #grant(nowMs: number): void {
     if (!this.granting) return
     this.#credit = this.#consumedEnd + this.#options.windowBytes
     if (!this.#attached) return
-    // A peer that is nearly out of credit must hear of the new one at once, also when the bytes were acknowledged.
-    if (this.#credit - this.#told.credit >= this.#options.windowBytes / 4) this.#ackNow = true
-    else if (this.#credit > this.#told.credit && this.#ackDueMs === Number.POSITIVE_INFINITY) {
+    // Send a large grant immediately, even if everything is acknowledged, because the peer may be blocked on credit.
+    if (this.#credit - this.#advertised.credit >= this.#options.windowBytes / 4) this.#ackNow = true
+    else if (this.#credit > this.#advertised.credit && this.#ackDueMs === Number.POSITIVE_INFINITY) {
       this.#ackDueMs = nowMs + this.#options.ackDelayMs
     }
   }
@@ -206,12 +217,12 @@ export class Flow {
   #stamp(packet: Buffer, number: number, ping: boolean, late: boolean): void {
     const bodyBytes = packet.length - FRAME_HEADER_BYTES
     stampFrame(packet, 0, { number, ack: this.#seen, credit: this.#credit, ping, late, bodyBytes })
-    this.#markTold()
+    this.#markAdvertised()
   }
 
-  #markTold(): void {
-    this.#told.end = this.#receivedEnd
-    this.#told.credit = this.#credit
+  #markAdvertised(): void {
+    this.#advertised.end = this.#receivedEnd
+    this.#advertised.credit = this.#credit
     this.#ackNow = false
     this.#ackDueMs = Number.POSITIVE_INFINITY
   }
@@ -228,7 +239,9 @@ export class Flow {
     meters.queueSeconds.observe((nowMs - frame.queuedMs) / 1_000)
   }
 
-  /** The peer has everything up to `number`. */
+  /**
+   * Releases the frames up to `number`, which the peer has acknowledged. Returns false if that frame was never sent.
+   */
   #trim(number: number): boolean {
     if (number > this.#writtenMax) return false
     while (this.#first <= number) {

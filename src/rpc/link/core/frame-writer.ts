@@ -3,16 +3,16 @@ import { assert } from '../../../base/assert.ts'
 import type { OutFrame } from './flow.ts'
 import { FRAME_HEADER_BYTES } from './packet.ts'
 
-/** One slab holds many small frames: a slab for each would pin 64 KiB for every few bytes that wait for their ack. */
+/** Frames share large slabs. With one buffer per frame, each small unacknowledged frame would hold 64 KiB. */
 const SLAB_BYTES = 256 * 1024
 
 /**
- * The frame that is open in this turn: messages are written right where they will be sent from.
+ * Builds the current frame. Messages are encoded directly into the buffer that is sent.
  *
- * Hot: one `reserve` and one `commit` for each message. Figures: bench/micro/rpc.ts.
+ * Hot path: one `reserve` and one `commit` per message. Benchmark: bench/micro/rpc.ts.
  */
 export class FrameWriter {
-  /** Where to write what was reserved. */
+  /** The buffer that `reserve` returns offsets into. */
   slab: Buffer = Buffer.alloc(0)
   readonly #bodyBytesMax: number
   #start = 0
@@ -21,7 +21,7 @@ export class FrameWriter {
   #queuedMs = 0
 
   constructor(bodyBytesMax: number) {
-    assert(bodyBytesMax + FRAME_HEADER_BYTES <= SLAB_BYTES, 'A frame fits in a slab')
+    assert(bodyBytesMax + FRAME_HEADER_BYTES <= SLAB_BYTES, 'A frame must fit into a slab')
     this.#bodyBytesMax = bodyBytesMax
   }
 
@@ -30,26 +30,26 @@ export class FrameWriter {
     return this.#messages === 0 ? 0 : this.#at - this.#start - FRAME_HEADER_BYTES
   }
 
-  /** True where the open frame has room for so many bytes more; an empty one takes up to the largest body. */
+  /** True if `bytes` more fit into the open frame. An empty frame accepts up to the maximum body size. */
   fits(bytes: number): boolean {
     if (this.#messages === 0) return bytes <= this.#bodyBytesMax
     return this.openBytes + bytes <= this.#bodyBytesMax && this.#at + bytes <= this.slab.length
   }
 
-  /** The offset in {@link slab} at which so many bytes go, which must fit. Nothing is in the frame before `commit`. */
+  /** Returns the offset in {@link slab} at which to write `bytes`, which must fit. They join the frame on `commit`. */
   reserve(bytes: number): number {
     if (this.#messages === 0) this.#begin(bytes)
     return this.#at
   }
 
-  /** What was reserved is written. `nowMs` counts for the first message of a frame. */
+  /** Adds the reserved bytes to the frame as one message. `nowMs` is only used for a frame's first message. */
   commit(bytes: number, nowMs: number): void {
     if (this.#messages === 0) this.#queuedMs = nowMs
     this.#at += bytes
     this.#messages++
   }
 
-  /** Closes the open frame; null where nothing is in it. */
+  /** Closes and returns the open frame, or returns null if it is empty. */
   seal(): OutFrame | null {
     if (this.#messages === 0) return null
     const frame = {
@@ -63,9 +63,9 @@ export class FrameWriter {
   }
 
   #begin(bytes: number): void {
-    const room = this.slab.length - this.#start - FRAME_HEADER_BYTES
-    // A frame that could hold only a few messages more is not begun in the rest of a slab.
-    if (room < bytes || room < this.#bodyBytesMax / 8) {
+    const freeBytes = this.slab.length - this.#start - FRAME_HEADER_BYTES
+    // Start a new slab if the rest of this one would only hold a small frame.
+    if (freeBytes < bytes || freeBytes < this.#bodyBytesMax / 8) {
       this.slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
       this.#start = 0
     }

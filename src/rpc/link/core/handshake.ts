@@ -1,18 +1,21 @@
 import { Buffer } from 'node:buffer'
 
-/** Proves and checks that both sides know the cluster's secret, which itself is never sent. The host has the keys. */
+/**
+ * Creates and verifies the proofs that both sides know the cluster secret, without sending it. The driver supplies the
+ * keys.
+ */
 export interface Authenticator {
-  /** {@link NONCE_BYTES} fresh random bytes. */
+  /** Returns {@link NONCE_BYTES} fresh random bytes. */
   nonce(): Buffer
-  /** A MAC over the transcript, by the first key of the ring; empty where there is no secret. */
+  /** Returns a MAC of the transcript under the first key, or empty bytes if there is no secret. */
   prove(transcript: Buffer): Buffer
-  /** True where some key of the ring gives this proof. Compares in constant time. */
+  /** True if any key produces this proof. Compares in constant time. */
   verify(transcript: Buffer, proof: Buffer): boolean
 }
 
 /**
- * What a proof covers: the whole conversation so far and whose proof it is, so that none can be replayed, reflected to
- * its sender, or moved to another node, kind or incarnation.
+ * Returns the bytes that a proof covers: the sender's role and the whole handshake so far. A proof therefore cannot be
+ * replayed, reflected to its sender, or reused for another node, link kind or incarnation.
  */
 export function transcript(role: 'initiator' | 'acceptor', hello: Buffer, challenge: Buffer, terms: Buffer): Buffer {
   const lengths = Buffer.alloc(8)

@@ -23,10 +23,10 @@ import {
 
 export interface InitiatorOptions extends LinkOptions {
   cluster: string
-  /** This node, and its life: a later one has a higher number. */
+  /** This node's id. `incarnation` is higher after each restart. */
   node: HostId
   incarnation: number
-  /** The node that is wanted. */
+  /** The node to connect to. */
   peer: HostId
   kind: LinkKind
   random: Random
@@ -34,37 +34,40 @@ export interface InitiatorOptions extends LinkOptions {
   meters: LinkMeters
 }
 
-/** `connection` is the number that {@link InitiatorReady.dial} gave; what belongs to an earlier one is ignored. */
+/** `connection` is the number from {@link InitiatorReady.dial}. Inputs for earlier connections are ignored. */
 export type InitiatorInput =
   | { type: 'frame'; frame: OutFrame }
   | { type: 'connected'; connection: number }
   | { type: 'packet'; connection: number; bytes: Buffer }
   | { type: 'closed'; connection: number }
-  /** Bodies given out in `bodies` are dealt with. */
+  /** This many bytes of the received `bodies` have been processed. */
   | { type: 'consumed'; bytes: number }
   | { type: 'tick' }
-  /** Somebody says that the peer may be reached, perhaps in a new life: no use in waiting any longer. */
+  /** The peer may be reachable again or may have restarted, so reconnect or ping without waiting. */
   | { type: 'hint' }
-  /** What is held up on its way is not to arrive as if it were new. */
+  /** If the link is stalled, reset it so that the frames in flight are flagged as late. */
   | { type: 'lapse' }
-  /** The peer is gone for good, or this node closes. */
+  /** Ends the link, because the peer was removed or this node is closing. */
   | { type: 'close'; reason: DiscardReason }
 
 /** Effects, to be performed in this order. */
 export interface InitiatorReady {
-  /** Close this connection, without a further word from it. */
+  /** A connection to close. Its later events are ignored. */
   hangUp: number | null
-  /** Open a connection under this number. */
+  /** The number of a new connection to open. */
   dial: number | null
-  /** Write to the current connection. */
+  /** Packets to write to the current connection. */
   writes: readonly Buffer[]
-  /** Bodies that came, in order. Answer with `consumed`. */
+  /** Received frame bodies, in order. Report each as `consumed` after processing it. */
   bodies: readonly Buffer[]
-  /** The session is lost with these frames, which may have arrived. What follows belongs to a new session. */
+  /**
+   * Set if the session was lost, with its unacknowledged frames, which may have arrived. Later frames use a new
+   * session.
+   */
   lost: { reason: DiscardReason; frames: readonly OutFrame[] } | null
-  /** Null where clocks were not compared. */
+  /** The result of a clock comparison, if this step made one. */
   clock: ClockVerdict | null
-  /** Null where it did not change. */
+  /** The new link state, or null if unchanged. */
   state: LinkState | null
 }
 
@@ -72,22 +75,22 @@ type Phase = 'none' | 'dialling' | 'hello' | 'proof' | 'open'
 
 interface Session {
   id: number
-  /** False until the peer has welcomed it: nothing was sent in it yet. */
+  /** True once the peer has accepted the session. No frame is sent before that. */
   established: boolean
   flow: Flow
 }
 
 /**
- * The side of a link that dials: one peer, one kind. Keeps a session alive over broken connections, and gives it up only
- * when the peer's incarnation is gone or the peer has forgotten it.
+ * The state machine for the dialling side of a link to one peer. It keeps its session across reconnects, and discards
+ * it only if the peer has restarted or lost it.
  *
- * Reads no clock and opens no socket: time is an argument, and a run is replayed from its inputs.
+ * It does no I/O and takes time as an argument, so a run can be replayed from its inputs.
  */
 export class Initiator {
   #state: LinkState = 'idle'
   readonly #options: InitiatorOptions
   #session: Session
-  /** The session of the handshake under way: another one where the peer's incarnation is new. */
+  /** The session offered in the current handshake. It is a new one if the peer has restarted. */
   #offer: Session
   #peerIncarnation: number | null = null
   #offeredIncarnation = 0
@@ -97,8 +100,8 @@ export class Initiator {
   #deadlineMs = Number.POSITIVE_INFINITY
   #hello: Buffer = NOTHING
   #challenge: Buffer = NOTHING
-  /** When the hello left: the peer reads its clock after that. */
-  #askedMs = 0
+  /** When the hello was sent, which starts the round trip for the clock comparison. */
+  #helloSentMs = 0
   #wallMs = 0
   #time: ClockSample | undefined
   #clock: ClockVerdict = { agree: true, aheadMs: 0, peer: { wallMs: 0 } }
@@ -106,7 +109,7 @@ export class Initiator {
   #ready: MutableReady = emptyReady()
 
   constructor(options: InitiatorOptions) {
-    assert(options.silenceMsMax >= 2 * options.keepaliveMs, 'A sign of life has time to come')
+    assert(options.silenceMsMax >= 2 * options.keepaliveMs, 'silenceMsMax must be at least twice keepaliveMs')
     this.#options = options
     this.#session = this.#newSession()
     this.#offer = this.#session
@@ -120,14 +123,14 @@ export class Initiator {
     return this.#session.flow.bufferedBytes
   }
 
-  /** When to step with `tick` at the latest. */
+  /** The latest time at which the next `tick` is needed. */
   get wakeAtMs(): number {
     return this.#phase === 'open' ? this.#session.flow.wakeAtMs : this.#deadlineMs
   }
 
   /**
-   * @param wallMs wall clock, ms since 1970; 0: it is neither told nor compared
-   * @param time cluster time, where this node has a clock for it
+   * @param wallMs the wall clock in ms since 1970, or 0 to neither send nor compare it
+   * @param time cluster time, if this node has a cluster clock
    */
   step(input: InitiatorInput, nowMs: number, wallMs = 0, time?: ClockSample): void {
     if (this.#closed) return
@@ -139,7 +142,7 @@ export class Initiator {
         if (this.#state === 'idle') this.#dial(nowMs)
         break
       case 'connected':
-        if (input.connection === this.#connection && this.#phase === 'dialling') this.#sayHello(nowMs)
+        if (input.connection === this.#connection && this.#phase === 'dialling') this.#sendHello(nowMs)
         break
       case 'packet':
         if (input.connection === this.#connection) this.#packet(decodePacket(input.bytes), input.bytes, nowMs)
@@ -170,7 +173,7 @@ export class Initiator {
     if (this.#phase === 'open') this.#session.flow.take(this.#ready.writes, nowMs)
   }
 
-  /** Takes the pending effects. */
+  /** Returns and clears the pending effects. */
   ready(): InitiatorReady {
     const ready = this.#ready
     this.#ready = emptyReady()
@@ -198,13 +201,13 @@ export class Initiator {
     this.#phase = 'dialling'
     this.#deadlineMs = nowMs + this.#options.handshakeMsMax
     this.#ready.dial = this.#connection
-    this.#become('connecting')
+    this.#setState('connecting')
   }
 
-  #sayHello(nowMs: number): void {
+  #sendHello(nowMs: number): void {
     const { cluster, node, incarnation, peer, kind, authenticator } = this.#options
     this.#phase = 'hello'
-    this.#askedMs = nowMs
+    this.#helloSentMs = nowMs
     this.#hello = encodeHello({
       version: LINK_VERSION,
       cluster,
@@ -218,20 +221,23 @@ export class Initiator {
   }
 
   #packet(packet: Packet | null, bytes: Buffer, nowMs: number): void {
-    if (packet?.type === 'refusal' && packet.reason === 'clock') this.#disagreed(nowMs)
+    if (packet?.type === 'refusal' && packet.reason === 'clock') this.#onClockSkew(nowMs)
     else if (packet?.type === 'refusal') this.#refused(nowMs)
     else if (packet?.type === 'frame' && this.#phase === 'open') {
       const verdict = this.#session.flow.receive(packet, nowMs)
       if (verdict === 'deliver') this.#ready.bodies.push(packet.body)
       else if (verdict === 'violation') this.#violation(nowMs)
-      else if (this.#jumped(packet.wallMs)) this.#hangUp(nowMs, 'waiting')
-    } else if (packet?.type === 'challenge' && this.#phase === 'hello') this.#answer(packet, bytes, nowMs)
-    else if (packet?.type === 'welcome' && this.#phase === 'proof') this.#welcomed(packet, nowMs)
+      else if (this.#hasClockJumped(packet.wallMs)) this.#hangUp(nowMs, 'waiting')
+    } else if (packet?.type === 'challenge' && this.#phase === 'hello') this.#onChallenge(packet, bytes, nowMs)
+    else if (packet?.type === 'welcome' && this.#phase === 'proof') this.#onWelcome(packet, nowMs)
     else this.#violation(nowMs)
   }
 
-  /** What the challenge says is not proven yet: it decides what is offered, and nothing is given up for it. */
-  #answer(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
+  /**
+   * Replies to the challenge with our proof. The challenge is not authenticated yet, so it may select the session to
+   * offer but must not discard any state.
+   */
+  #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
     if (challenge.node !== this.#options.peer || (known !== null && challenge.incarnation < known)) {
       this.#refused(nowMs)
@@ -239,7 +245,7 @@ export class Initiator {
     }
     this.#challenge = Buffer.from(bytes)
     const own = { wallMs: this.#wallMs, time: this.#time }
-    this.#clock = judgeClocks(own, challenge, nowMs - this.#askedMs)
+    this.#clock = judgeClocks(own, challenge, nowMs - this.#helloSentMs)
     this.#offeredIncarnation = challenge.incarnation
     this.#offer = known === null || challenge.incarnation === known ? this.#session : this.#newSession()
     const { id, flow, established } = this.#offer
@@ -249,14 +255,14 @@ export class Initiator {
     this.#ready.writes.push(encodeSealed('proof', terms, proof))
   }
 
-  #welcomed(welcome: SealedTerms, nowMs: number): void {
+  #onWelcome(welcome: SealedTerms, nowMs: number): void {
     const signed = transcript('acceptor', this.#hello, this.#challenge, welcome.terms)
     if (!this.#options.authenticator.verify(signed, welcome.proof)) {
       this.#refused(nowMs)
       return
     }
     if (!this.#clock.agree) {
-      this.#disagreed(nowMs)
+      this.#onClockSkew(nowMs)
       return
     }
     this.#ready.clock = this.#clock
@@ -266,12 +272,12 @@ export class Initiator {
       return
     }
     if (this.#offer !== this.#session) {
-      this.#lose('incarnation-gone')
+      this.#dropSession('incarnation-gone')
       this.#session = this.#offer
     }
     this.#peerIncarnation = this.#offeredIncarnation
     if (!terms.established) {
-      this.#lose('session-lost')
+      this.#dropSession('session-lost')
       this.#session = this.#newSession()
       this.#failures = 0
       this.#hangUp(nowMs, 'waiting')
@@ -281,19 +287,22 @@ export class Initiator {
       this.#phase = 'open'
       this.#failures = 0
       this.#options.meters.connectionsOpened++
-      this.#become('open')
+      this.#setState('open')
     } else this.#violation(nowMs)
   }
 
-  /** For who wants to talk to it, the peer is as one that is not there. */
-  #disagreed(nowMs: number): void {
+  /** Handles excessive clock skew. To callers, the peer looks unreachable rather than refusing. */
+  #onClockSkew(nowMs: number): void {
     this.#options.meters.refusals++
     this.#ready.clock = { ...this.#clock, agree: false }
     this.#hangUp(nowMs, 'waiting')
   }
 
-  /** A clock has jumped since the handshake, or drifted: the next one compares them well. This one may have waited for long. */
-  #jumped(peerMs: number): boolean {
+  /**
+   * True if the wall clocks have moved apart since the handshake. The margin allows for a delayed packet. Reconnecting
+   * then compares them precisely.
+   */
+  #hasClockJumped(peerMs: number): boolean {
     if (peerMs === 0 || this.#wallMs === 0 || sharesTime(this.#time, this.#clock.peer.time)) return false
     return Math.abs(peerMs - this.#wallMs) > CLOCKS_APART_MS_MAX + this.#options.silenceMsMax
   }
@@ -323,7 +332,7 @@ export class Initiator {
     this.#ready.writes.length = 0
     this.#failures++
     this.#deadlineMs = nowMs + backoffMs(this.#failures, this.#options.random.float(), this.#options)
-    this.#become(state)
+    this.#setState(state)
   }
 
   #close(reason: DiscardReason): void {
@@ -334,12 +343,12 @@ export class Initiator {
     this.#connection++
     this.#ready.dial = null
     this.#ready.writes.length = 0
-    this.#lose(reason)
+    this.#dropSession(reason)
     this.#session = this.#newSession()
-    this.#become('idle')
+    this.#setState('idle')
   }
 
-  #lose(reason: DiscardReason): void {
+  #dropSession(reason: DiscardReason): void {
     const frames = this.#session.flow.kept()
     this.#options.meters.sessionsLost++
     this.#ready.lost = { reason, frames }
@@ -351,7 +360,7 @@ export class Initiator {
     return { id, established: false, flow: new Flow(this.#options, meters) }
   }
 
-  #become(state: LinkState): void {
+  #setState(state: LinkState): void {
     if (state === this.#state) return
     this.#state = state
     this.#ready.state = state

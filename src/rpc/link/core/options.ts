@@ -1,26 +1,30 @@
 import type { LinkKind } from '../../contract.ts'
 
 export interface LinkOptions {
-  /** Body of a frame, at most; an open frame is flushed when the next message does not fit. */
+  /** Maximum size of a frame's body. The open frame is flushed when the next message does not fit. */
   frameBytesMax: number
-  /** What the peer may send beyond what was consumed here. At least two frames. */
+  /** The receive window: how many bytes the peer may send beyond those consumed. At least two frames. */
   windowBytes: number
-  /** Bodies that are kept until the peer has acknowledged them; beyond that, messages are refused. */
+  /**
+   * Size of the send buffer, which holds frames until they are acknowledged. When it is full, messages are rejected.
+   */
   bufferBytesMax: number
-  /** One message, header included; it travels in parts when it does not fit in a frame. Fits in the buffer. */
+  /**
+   * Maximum size of a message with its header. Messages larger than a frame are split. Must fit into the send buffer.
+   */
   messageBytesMax: number
   /**
-   * An acknowledgement that nothing carries waits so long; or until a quarter of the window came. It frees what the peer
-   * keeps, and costs as much as a message.
+   * How long an acknowledgement waits for a frame to piggyback on, because sending it alone costs as much as a message.
+   * It is sent earlier once a quarter of the window has been received.
    */
   ackDelayMs: number
-  /** Silence after which the initiator asks for a sign of life. */
+  /** The initiator sends a ping after this much silence. */
   keepaliveMs: number
-  /** Silence after which the connection counts as broken; at least twice {@link keepaliveMs}. */
+  /** The connection counts as broken after this much silence. At least twice {@link keepaliveMs}. */
   silenceMsMax: number
-  /** From dialling to the first frame. */
+  /** Time limit for connecting and completing the handshake. */
   handshakeMsMax: number
-  /** Wait before attempt n: min * 2^(n-1), up to max, of which a random half is taken off. */
+  /** The delay before retry n is min * 2^(n-1), capped at the maximum and then randomly reduced by up to half. */
   backoffMsMin: number
   backoffMsMax: number
 }
@@ -29,7 +33,7 @@ const COMMON: LinkOptions = {
   frameBytesMax: 64 * 1024,
   windowBytes: 4 * 1024 * 1024,
   bufferBytesMax: 32 * 1024 * 1024,
-  // The largest MQTT packet, 16 MiB, and what belongs to it.
+  // The largest MQTT packet (16 MiB), plus space for its envelope.
   messageBytesMax: 17 * 1024 * 1024,
   ackDelayMs: 200,
   keepaliveMs: 5_000,
@@ -39,7 +43,10 @@ const COMMON: LinkOptions = {
   backoffMsMax: 5_000,
 }
 
-/** Raft looks for a broken connection sooner, and does not let old appends pile up behind a new heartbeat. */
+/**
+ * Options by link kind. Raft links detect a broken connection and reconnect sooner, so that heartbeats do not queue
+ * behind old appends.
+ */
 export const LINK_OPTIONS: { readonly [Kind in LinkKind]: LinkOptions } = {
   raft: { ...COMMON, keepaliveMs: 1_000, silenceMsMax: 3_000, handshakeMsMax: 2_000, backoffMsMax: 1_000 },
   deliveries: COMMON,

@@ -3,35 +3,35 @@ import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { LinkKind } from '../../contract.ts'
 import { FIXED64, FieldReader, FieldWriter, LENGTH, VARINT } from './protobuf.ts'
 
-/** What one message of the gRPC stream is: `flockmq.link.v1.Packet` of proto/flockmq/link.proto. */
+/** One message of the gRPC stream: `flockmq.link.v1.Packet` in proto/flockmq/link.proto. */
 export type Packet = FramePacket | HelloPacket | ChallengePacket | SealedTerms | RefusalPacket
 
-/** A numbered body, or (number 0) an acknowledgement alone. */
+/** A numbered frame, or a standalone acknowledgement if `number` is 0. */
 export interface FramePacket {
   type: 'frame'
   number: number
-  /** Highest number that was received in order. */
+  /** The highest frame number received in order. */
   ack: number
-  /** Body bytes since the session's start that the receiver of this packet may send. */
+  /** The total body bytes that the receiver of this packet may send, counted from the start of the session. */
   credit: number
-  /** Asks for an acknowledgement at once. */
+  /** Requests an immediate acknowledgement. */
   ping: boolean
-  /** It was on its way when a connection broke: whoever was told of that has given up what it asked. */
+  /** The frame was queued or in flight when a connection broke, so its senders may have abandoned their requests. */
   late: boolean
-  /** Wall clock of an acceptor that acknowledges alone, ms since 1970; 0: not told. */
+  /** The acceptor's wall clock in ms since 1970, sent with standalone acknowledgements. Otherwise 0. */
   wallMs: number
-  /** A view of the packet. */
+  /** A view into the packet. */
   body: Buffer
 }
 
-/** The initiator, before it knows to whom it talks. */
+/** The initiator's first packet. */
 export interface HelloPacket {
   type: 'hello'
   version: number
   cluster: string
   node: string
   incarnation: number
-  /** The node that the initiator wants: addresses are used again. */
+  /** The id of the node that the initiator expects, because another node may have taken over the address. */
   target: string
   kind: LinkKind
   nonce: Buffer
@@ -42,13 +42,13 @@ export interface ChallengePacket {
   node: string
   incarnation: number
   nonce: Buffer
-  /** Wall clock, ms since 1970; 0: not told. */
+  /** The acceptor's wall clock in ms since 1970, or 0 if not sent. */
   wallMs: number
   /** Cluster time. Earlier releases do not send it, and skip it. */
   time?: ClockSample | undefined
 }
 
-/** The terms that one side offers, and its proof over hello, challenge and terms. */
+/** One side's encoded {@link Terms}, and its proof over the hello, the challenge and those terms. */
 export interface SealedTerms {
   type: 'proof' | 'welcome'
   terms: Buffer
@@ -56,21 +56,21 @@ export interface SealedTerms {
 }
 
 export interface Terms {
-  /** Random; the same over all connections of a session. */
+  /** The random session id, which stays the same across reconnects. */
   session: number
-  /** Last number received. */
+  /** Number of the last frame received. */
   seen: number
   /** As {@link FramePacket.credit}. */
   credit: number
-  /** Initiator: this session was welcomed before. Acceptor: it is known here, or new on both sides. */
+  /** From the initiator: the session was accepted before. From the acceptor: it is resumed or new, rather than lost. */
   established: boolean
-  /** Initiator: wall clock, ms since 1970; 0: not told. */
+  /** The initiator's wall clock in ms since 1970, or 0 if not sent. */
   wallMs: number
-  /** Initiator: as {@link ChallengePacket.time}. */
+  /** The initiator's cluster time. See {@link ChallengePacket.time}. */
   time?: ClockSample | undefined
 }
 
-/** Words on the wire: never renamed. */
+/** Why a handshake was refused. These strings are sent on the wire and must not change. */
 export type RefusalReason =
   | 'version'
   | 'wrong-cluster'
@@ -86,7 +86,7 @@ export interface RefusalPacket {
 }
 
 export const LINK_VERSION = 1
-/** Bytes of a frame packet before its body. */
+/** Size of a frame's header. */
 export const FRAME_HEADER_BYTES = 34
 export const NONCE_BYTES = 16
 const BODY_FIELD = 5
@@ -97,8 +97,8 @@ const NAME_BYTES_MAX = 255
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 
 /**
- * Writes the header of a frame whose body follows it at once. Lengths take their full width, so that a frame that is
- * sent again gets new acknowledgements in place:
+ * Writes the header in front of a frame's body. Every field has a fixed width, so that a resent frame can be given a
+ * new acknowledgement in place:
  * `09 number | 11 ack | 19 credit | 20 flags | 2a length (4 bytes) | body`, numbers fixed64.
  */
 export function stampFrame(
@@ -122,7 +122,7 @@ export function stampFrame(
   target[at + 33] = (length >>> 21) & 0x7f
 }
 
-/** Goes behind a frame without a body. */
+/** Encodes the wall clock field, which is appended to a standalone acknowledgement. */
 export function encodeWall(wallMs: number): Buffer {
   const field = Buffer.alloc(9)
   field[0] = WALL_FIELD * 8 + FIXED64
@@ -179,7 +179,7 @@ export function encodeRefusal(reason: RefusalReason): Buffer {
   return new FieldWriter().message(10, new FieldWriter().text(1, reason).finish()).finish()
 }
 
-/** Null where the bytes are none. Views into `bytes`. */
+/** Decodes a packet, or returns null if it is malformed. Byte fields are views into `bytes`. */
 export function decodePacket(bytes: Buffer): Packet | null {
   const reader = new FieldReader(bytes)
   const frame: FramePacket = {
@@ -268,11 +268,11 @@ function decodeHello(fields: Fields): HelloPacket | null {
 interface Fields {
   number(field: number): number
   bytes(field: number): Buffer
-  /** Cut at the length that a name may have. */
+  /** Returns a string field, truncated to the maximum name length. */
   text(field: number): string
 }
 
-/** The fields of a small message; of a repeated one the last, as proto3 wants. */
+/** Indexes the fields of a small message. If a field is repeated, the last value wins, as in proto3. */
 function collect(source: Buffer): Fields | null {
   const numbers = new Map<number, number>()
   const views = new Map<number, Buffer>()

@@ -1,8 +1,9 @@
 import { Buffer } from 'node:buffer'
 
 /**
- * The little of the protobuf wire format that a link needs, so that the envelope of a frame costs no object tree.
- * Source: protobuf.dev/programming-guides/encoding. The contract is proto/flockmq/link.proto.
+ * The subset of the protobuf wire format that links need, written by hand so that a frame's envelope needs no object
+ * tree.
+ * Source: protobuf.dev/programming-guides/encoding. The schema is proto/flockmq/link.proto.
  */
 
 export const VARINT = 0
@@ -10,14 +11,14 @@ export const FIXED64 = 1
 export const LENGTH = 2
 const FIXED32 = 5
 
-/** Walks the fields of one message. Nothing throws: {@link ok} is false when the bytes are not a message. */
+/** Iterates over the fields of one message. It never throws: malformed bytes set {@link ok} to false. */
 export class FieldReader {
   ok = true
   field = 0
   wireType = 0
-  /** Of a varint or fixed64, below 2^53. */
+  /** The value of a varint or fixed64 field. Always below 2^53. */
   number = 0
-  /** Of a field with a length: a view. */
+  /** The value of a length-delimited field, as a view into the source. */
   bytes: Buffer = EMPTY
   readonly #source: Buffer
   #at = 0
@@ -26,7 +27,7 @@ export class FieldReader {
     this.#source = source
   }
 
-  /** False at the end, and where the bytes make no sense. */
+  /** Advances to the next field. Returns false at the end or on malformed bytes. */
   next(): boolean {
     if (!this.ok || this.#at >= this.#source.length) return false
     const tag = this.#varint()
@@ -80,7 +81,7 @@ export class FieldReader {
 
 const EMPTY = Buffer.alloc(0)
 
-/** Writes a small message; fields with their zero value are left out, as proto3 does. */
+/** Writes a small message. Fields with a default value are omitted, as in proto3. */
 export class FieldWriter {
   readonly #parts: Buffer[] = []
 
@@ -99,7 +100,7 @@ export class FieldWriter {
     return this.bytes(field, Buffer.from(value))
   }
 
-  /** A message is written even when it is empty: it says which one of several it is. */
+  /** Writes a nested message. An empty one is written too, because its presence selects the packet type. */
   message(field: number, value: Uint8Array): this {
     this.#parts.push(varintBytes(field * 8 + LENGTH), varintBytes(value.length), Buffer.from(value))
     return this

@@ -1,0 +1,84 @@
+import type { HostId } from '../../base/ids.ts'
+import type { DiscardReason, LinkKind, LinkState } from '../contract.ts'
+import type { PeersOptions } from './context.ts'
+
+/** How long a link may stay down before a warning. A clean stop closes the links first and is announced just after. */
+export const LINK_DOWN_WARN_MS = 5_000
+
+/**
+ * Logs the state changes of one outgoing link. A lost connection is normal when the peer restarts, so it is only a warning
+ * if the link stays down and the peer has not announced a stop. No timer is needed, because the link keeps retrying.
+ *
+ * The field `host` makes the logger show the node's name in place of its id.
+ */
+export class LinkLog {
+  readonly #options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>
+  readonly #host: HostId
+  readonly #kind: LinkKind
+  #isOpen = false
+  // The remaining fields describe the current outage, and are reset when the link opens.
+  #downSinceMs: number | null = null
+  #sawStop = false
+  #warnedDown = false
+  #warnedRefused = false
+
+  constructor(options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>, host: HostId, kind: LinkKind) {
+    this.#options = options
+    this.#host = host
+    this.#kind = kind
+  }
+
+  stateChanged(state: LinkState): void {
+    const { log } = this.#options
+    const fields = { host: this.#host, kind: this.#kind }
+    const wasOpen = this.#isOpen
+    this.#isOpen = state === 'open'
+    if (state === 'open') {
+      this.#downSinceMs = null
+      this.#sawStop = false
+      this.#warnedDown = false
+      this.#warnedRefused = false
+      log.info(fields, `Connected to node ${this.#host}`)
+      return
+    }
+    // A link only becomes idle when this node closes it.
+    if (state === 'idle') return
+    if (wasOpen) log.info(fields, `Connection to node ${this.#host} closed: reconnecting`)
+    if (this.#hasStopped()) {
+      this.#sawStop = true
+      this.#downSinceMs = null
+    } else if (state === 'waiting') this.#attemptFailed()
+    if (state === 'refused' && !this.#warnedRefused) {
+      this.#warnedRefused = true
+      log.warn(
+        fields,
+        `Node ${this.#host} refused the RPC handshake: check that cluster.secret and cluster.name match, that this node ` +
+          "was not removed, and that no other node has taken that node's address",
+      )
+    }
+  }
+
+  /** Logs one-way messages that were lost with their session. That is expected after a clean stop of the peer. */
+  discarded(messages: number, reason: DiscardReason): void {
+    const level = this.#sawStop || this.#hasStopped() ? 'info' : 'warn'
+    const fields = { host: this.#host, kind: this.#kind, messages, reason }
+    this.#options.log[level](fields, `Discarded unacknowledged messages for node ${this.#host}`)
+  }
+
+  #attemptFailed(): void {
+    const { log, clock } = this.#options
+    const nowMs = clock.monotonic()
+    this.#downSinceMs ??= nowMs
+    const downMs = Math.round(nowMs - this.#downSinceMs)
+    if (this.#warnedDown || downMs < LINK_DOWN_WARN_MS) return
+    this.#warnedDown = true
+    log.warn(
+      { host: this.#host, kind: this.#kind, downMs },
+      `Cannot connect to node ${this.#host}: check that it is running and that its RPC port is reachable`,
+    )
+  }
+
+  #hasStopped(): boolean {
+    return this.#options.hasStopped?.(this.#host) ?? false
+  }
+}
