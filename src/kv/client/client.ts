@@ -1,55 +1,64 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * How a service reaches its ranges, wherever they are.
+ * The interface through which a service reaches its ranges, local or remote.
  *
- * Commands of one turn travel in one batch a range, in a numbered stream (node incarnation, range): the range stores
- * the last number applied and refuses a gap, so a retry is never applied twice and never overtakes. Redirects, epoch
- * changes and splits are handled here; a caller sees an answer, or a BrokerError after the deadline.
+ * The commands of one loop iteration are sent as one batch per range, with sequence numbers in a stream per client
+ * incarnation and range. The range stores the last applied number and rejects gaps, so a retry is never applied twice
+ * or out of order. The client handles redirects, epoch changes and splits; the caller gets a response, or a BrokerError
+ * after the deadline.
  */
 export interface RangeClient<Command, Response, Query, Answer> {
-  /** Runs `command` on the range that holds `key`. Commands of one key are applied in the order of the calls. */
+  /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */
   mutate(key: Uint8Array, command: Command, options?: MutateOptions): Promise<Response>
   /**
-   * As {@link mutate} without a promise for each command: `done` is called once, in the order of application, with `tag`:
-   * so that one function may serve many commands.
+   * Like {@link mutate}, but without a promise per command. `done` is called once, in apply order, and is passed `tag`
+   * so that one callback can serve many commands.
    */
   mutateWith(key: Uint8Array, command: Command, done: Done<Response>, options?: MutateOptions, tag?: number): void
   /** Reads from the range that holds `key`. */
   query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<Answer>
-  /** The range that holds `key` now, by the landscape: a hint. For services that walk range by range. */
+  /**
+   * Returns the cached descriptor of the range that contains `key`, which may be stale. For services that scan range by
+   * range.
+   */
   locate(key: Uint8Array): RangeDescriptor
-  /** The store that is believed to lead the range that holds `key`: a hint. '' where none is known. */
+  /** Returns the store believed to lead the range that contains `key`, or '' if the range is unknown. */
   leader(key: Uint8Array): string
-  /** Stops taking calls; those under way end with CLOSED. */
+  /** Rejects new calls and fails pending ones with CLOSED. */
   close(): Promise<void>
 }
 
-/** `error` is null on success. Called outside of the range's loop, never twice. */
+/** A command's completion callback. `error` is null on success. It is called once, outside the range's loop. */
 export type Done<Response> = (error: Error | null, response: Response | null, tag: number) => void
 
-/** Called with the command's `tag`, as {@link Done}. */
+/** An early acknowledgement callback. Like {@link Done}, it is passed the command's `tag`. */
 export type Received = (tag: number) => void
 
 export interface CallOptions {
   /**
-   * Milliseconds until a call without quorum fails, and with it all that were called after it for the same range. Default 10,000.
-   * In a queue that gets on it has three times as long.
+   * Timeout in ms. When it expires, the call fails together with all later calls to the same range. While the range is
+   * still responding to earlier calls, it is extended by twice the default. Default 10,000.
    */
   deadlineMs?: number
 }
 
 export interface MutateOptions extends CallOptions {
   /**
-   * For whoever waits for less than the answer: called once where the command succeeds, as soon as a majority of the
-   * range's voters has received it, if only in memory; at the latest right before the answer.
+   * Requests an early acknowledgement. For a command that succeeds, it is called once: when a quorum has received the
+   * command in memory, or at the latest just before the response.
    */
   received?: Received | undefined
 }
 
 export interface QueryOptions extends CallOptions {
-  /** True (default): sees everything acknowledged before the call. False: what the leader has applied, if it leads still. */
+  /**
+   * If true (the default), the read sees every write acknowledged before the call. If false, it reads the presumed
+   * leader's applied state.
+   */
   linearizable?: boolean
-  /** Asks the replica on this node first, if there is one: it may be behind, and nobody else is disturbed. Default false. */
+  /**
+   * Tries the local replica first, if there is one. That avoids the network but may return stale data. Default false.
+   */
   here?: boolean
 }

@@ -2,18 +2,18 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * Who is believed to lead each range. Errors tell; where they do not, the replicas are asked in turn, so that one that is
- * down does not hide the others.
+ * Caches the presumed leader of each range, learned from error hints. Without a hint it tries the replicas in rotation,
+ * so that one failed replica does not block the client.
  */
 export class Leaders {
   readonly #leaders = new Map<string, string>()
 
-  /** The store to ask. */
+  /** Returns the store to send the range's requests to. */
   of({ id, replicas }: RangeDescriptor): string {
     return this.#leaders.get(id) ?? firstVoter(replicas)
   }
 
-  /** Takes the hint of an error; true where that is new. */
+  /** Records the leader hint of an error. Returns true if it changed the cache. */
   learn(error: BrokerError | null): boolean {
     const { range, leader } = (error?.hint ?? {}) as { range?: string; leader?: string | null }
     if (range === undefined || leader === undefined || leader === null) return false
@@ -22,7 +22,7 @@ export class Leaders {
     return true
   }
 
-  /** The store that was asked did not answer, or does not lead and knows nobody: another one is asked next. */
+  /** Moves on to the next replica, because the presumed leader did not respond or knows no leader. */
   doubt(descriptor: RangeDescriptor, error: Error | null): void {
     const { id, replicas } = descriptor
     if (replicas.length === 0 || (error instanceof BrokerError && !isDoubtful(error))) return
@@ -31,7 +31,7 @@ export class Leaders {
   }
 }
 
-/** Not of those by which a leader refuses what it understood. */
+/** Whether an error suggests trying another replica, as opposed to being a real leader's rejection of the request. */
 export function isDoubtful({ code }: BrokerError): boolean {
   return code !== 'OVERLOADED' && code !== 'EPOCH_MISMATCH' && code !== 'SEQUENCE_GAP' && ERRORS[code].retry !== 'never'
 }

@@ -4,83 +4,82 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, Received } from './client.ts'
 
-/** One command under way. */
+/** A pending command. */
 export interface Call<Command, Response> {
   readonly key: Uint8Array
   readonly command: Command
   readonly done: Done<Response>
-  /** The caller's own number for it: see {@link Done}. */
+  /** The caller's id for the command; see {@link Done}. */
   readonly tag: number
   readonly bytes: number
-  /** Monotonic, in whole milliseconds: a number that takes no memory of its own. */
+  /** Monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
   readonly deadlineMs: number
   number: number
-  /** Null: nobody waits for less than the answer, or not any more. */
+  /** The early acknowledgement callback; null if none was requested or it has been called. */
   received: Received | null
-  /** The answer came before that of an earlier call, and waits for it. */
+  /** Whether the response has arrived. It is delivered only after those of all earlier calls. */
   answered: boolean
   response: Response | typeof LOST | null
 }
 
-/** A batch ready to go. */
+/** A batch of commands that is ready to send. */
 export interface Shipment<Command> {
   run: Run
   keys: Uint8Array[]
   commands: Command[]
   bytes: number
-  /** A command of it has somebody who waits only until it is received. */
+  /** Whether any of the commands wants an early acknowledgement. */
   early: boolean
 }
 
 export interface LaneLimits {
-  /** What may be sent and unanswered before the rest waits; one batch is sent whatever its size. */
+  /** Maximum unacknowledged bytes before sending pauses. A single batch is sent whatever its size. */
   windowBytesMax: number
   batchCommandsMax: number
   batchBytesMax: number
 }
 
 /**
- * The numbered stream of a client to one range: the calls without an answer, by rising number.
+ * A client's stream of commands to one range: the pending calls, in sequence number order.
  *
- * `sent` of them went out in the current attempt, as many as the window takes: more would only queue elsewhere, and be sent
- * again with the rest. After any doubt a new attempt begins with the first of them (go-back-N): the range knows by the
- * numbers which it has applied. Pure bookkeeping; the client decides when.
+ * `sent` of them have been sent in the current attempt, up to the window size; more would only queue elsewhere and
+ * enlarge each retry. After an error or timeout, a new attempt starts from the first pending call (go-back-N), and the
+ * range drops duplicates by number. This class only keeps state; the client decides when to send.
  *
- * Where a split or merge moves calls they keep their numbers, in a lane of their own that takes no new ones: each number
- * of a stream is one call's for ever, wherever it goes.
+ * Calls that a split or merge moves to another range keep their stream id and numbers, in a fork that accepts no new
+ * calls. A sequence number therefore always identifies the same call.
  */
 export class Lane<Command, Response> {
   descriptor: RangeDescriptor
   stream: string
-  /** Number of the attempt: errors of an earlier one say nothing about this one. */
+  /** The current attempt's number. Errors from earlier attempts are ignored. */
   attempt = 0
-  /** Failures in a row. */
+  /** Consecutive failures. */
   failures = 0
   lastError: Error | null = null
-  /** True while a retry waits for its time. */
+  /** Whether a retry is waiting for its backoff timer. */
   waiting = false
-  /** This attempt has waited: where its error names another leader, that one is asked at once. */
+  /** Whether this attempt followed a backoff. If so, a redirect to another leader is followed immediately. */
   waited = false
-  /** In the client's list of lanes to flush. */
+  /** Whether the stream is in the client's flush list. */
   dirty = false
-  /** When the last progress was made, or the wait for it began. Monotonic, in milliseconds. */
+  /** Monotonic ms of the last response or the start of the current attempt. */
   progressMs = 0
-  /** When the last answer came, or the first of the calls that wait for one, ms. */
+  /** Monotonic ms of the last response, or of the first call since the stream was idle. */
   answeredMs = 0
-  /** When the last answer came, ms; 0 = none did. */
+  /** Monotonic ms of the last response; 0 if there was none. */
   servedMs = 0
   bytes = 0
-  /** Calls that found no room, and whose callers are yet to be told. */
+  /** Calls rejected because the stream was full, whose callers have not been notified yet. */
   refusals = 0
-  /** Lanes that only finish what they hold: the older goes first. 0 = it takes new calls. */
+  /** 0 if the stream accepts new calls. Otherwise it is draining, and lower values drain first. */
   age = 0
-  /** Done with. */
   closed = false
-  /** Lanes with calls of the same stream, this one too; null: there is no other. */
-  #family: Set<Lane<Command, Response>> | null = null
+  /** All forks that share this stream id, including this one; null if there are no others. */
+  #forks: Set<Lane<Command, Response>> | null = null
   #next = 1
   #answered = 0
-  /** Those before the head are taken: null, so that they are not held on to. */
+  /** Slots before `#head` are set to null, so that completed calls can be garbage collected. */
   #calls: (Call<Command, Response> | null)[] = []
   #head = 0
   #sent = 0
@@ -91,21 +90,21 @@ export class Lane<Command, Response> {
     this.stream = stream
   }
 
-  /** A lane for calls of this one that are another range's now: it knows what this range's marks say. */
+  /** Creates a fork for calls that now belong to another range. It inherits the acknowledged sequence number. */
   fork(descriptor: RangeDescriptor, age: number): Lane<Command, Response> {
     const fork = new Lane<Command, Response>(descriptor, this.stream)
     fork.#answered = this.#answered
     fork.age = age
-    this.#family ??= new Set([this])
-    this.#family.add(fork)
-    fork.#family = this.#family
+    this.#forks ??= new Set([this])
+    this.#forks.add(fork)
+    fork.#forks = this.#forks
     return fork
   }
 
-  /** It has nothing left to do. */
+  /** Closes a stream that has no calls left. */
   close(): void {
     this.closed = true
-    this.#leaveFamily()
+    this.#detachFromForks()
   }
 
   get length(): number {
@@ -116,7 +115,7 @@ export class Lane<Command, Response> {
     return this.length - this.#sent
   }
 
-  /** Of the calls whose answers were handed out the last one's number: the range has applied it for sure. */
+  /** The sequence number of the last call whose response was delivered, and which is therefore known to be applied. */
   get answered(): number {
     return this.#answered
   }
@@ -125,7 +124,7 @@ export class Lane<Command, Response> {
     return this.#sent
   }
 
-  /** Of the calls that were sent. */
+  /** The size of the calls sent in the current attempt. */
   get sentBytes(): number {
     return this.#sentBytes
   }
@@ -135,16 +134,16 @@ export class Lane<Command, Response> {
     this.adopt(call)
   }
 
-  /** Takes over a numbered call: of a greater number than those here. */
+  /** Adds a call that already has a sequence number, which must be higher than all others here. */
   adopt(call: Call<Command, Response>): void {
     const last = this.#calls[this.#calls.length - 1] ?? null
-    assert(last === null || last.number < call.number, 'Calls of a lane have rising numbers')
+    assert(last === null || last.number < call.number, 'The sequence numbers of a stream must increase')
     this.#calls.push(call)
     this.bytes += call.bytes
     if (call.number >= this.#next) this.#next = call.number + 1
   }
 
-  /** The next batch of consecutive numbers; null where all is sent that may be. */
+  /** Returns the next batch of consecutively numbered calls, or null if all are sent or the window is full. */
   ship(limits: LaneLimits): Shipment<Command> | null {
     const calls = this.#calls
     let at = this.#head + this.#sent
@@ -170,22 +169,22 @@ export class Lane<Command, Response> {
       if (call.received !== null) shipment.early = true
     }
     shipment.run.count = shipment.commands.length
-    if (this.#family !== null) this.#tellApart(shipment.run, this.#family)
+    if (this.#forks !== null) this.#markPendingElsewhere(shipment.run, this.#forks)
     this.#sent = at - this.#head
     this.#sentBytes += shipment.bytes
     return shipment
   }
 
-  /** Begins again with the first call. */
+  /** Starts a new attempt from the first pending call. */
   rewind(): void {
     this.attempt++
     this.#sent = 0
     this.#sentBytes = 0
   }
 
-  /** A new stream with numbers from 1: for a range that has forgotten this one. */
+  /** Switches to a new stream id and renumbers the calls from 1, because the range has evicted the old stream. */
   renew(stream: string): void {
-    this.#leaveFamily()
+    this.#detachFromForks()
     this.stream = stream
     this.#answered = 0
     this.#next = 1
@@ -193,7 +192,7 @@ export class Lane<Command, Response> {
     this.rewind()
   }
 
-  /** Takes the answers of a run; calls that are no longer here are passed over. */
+  /** Records the responses to a run, ignoring calls that have left this stream. */
   answer(run: Run, responses: readonly (Response | typeof LOST)[]): void {
     const calls = this.#calls
     const end = run.first + run.count
@@ -206,18 +205,18 @@ export class Lane<Command, Response> {
     }
   }
 
-  /** A majority has received a run: `tell` is called for whoever waits for no more. */
-  receive(run: Run, tell: (call: Call<Command, Response>) => void): void {
+  /** Calls `notify` for each call of the run that wants an early acknowledgement. */
+  receive(run: Run, notify: (call: Call<Command, Response>) => void): void {
     const calls = this.#calls
     const end = run.first + run.count
     for (let at = this.#indexOf(run.first); at < calls.length; at++) {
       const call = calls[at]!
       if (call.number >= end) return
-      if (call.received !== null) tell(call)
+      if (call.received !== null) notify(call)
     }
   }
 
-  /** Takes the first call, where its answer is here. */
+  /** Removes and returns the first call if its response has arrived. */
   shiftAnswered(): Call<Command, Response> | null {
     const call = this.#calls[this.#head] ?? null
     if (call === null || !call.answered) return null
@@ -238,7 +237,7 @@ export class Lane<Command, Response> {
     return call
   }
 
-  /** Takes out the calls that `leaves` names. */
+  /** Removes and returns the calls that match the predicate. */
   extract(leaves: (call: Call<Command, Response>) => boolean): Call<Command, Response>[] {
     const taken: Call<Command, Response>[] = []
     const kept: Call<Command, Response>[] = []
@@ -271,8 +270,11 @@ export class Lane<Command, Response> {
     return false
   }
 
-  /** What is on its way to other ranges under the same stream is neither given up nor answered. */
-  #tellApart(run: Run, family: ReadonlySet<Lane<Command, Response>>): void {
+  /**
+   * Marks the numbers pending in other forks in `run`, so that the range treats them as neither abandoned nor
+   * acknowledged.
+   */
+  #markPendingElsewhere(run: Run, family: ReadonlySet<Lane<Command, Response>>): void {
     const apart: [number, number][] = []
     for (const lane of family) {
       if (lane === this || lane.length === 0) continue
@@ -286,12 +288,12 @@ export class Lane<Command, Response> {
     if (apart.length > 0) run.apart = apart.sort((a, b) => a[0] - b[0])
   }
 
-  #leaveFamily(): void {
-    const family = this.#family
-    this.#family = null
+  #detachFromForks(): void {
+    const family = this.#forks
+    this.#forks = null
     if (family === null) return
     family.delete(this)
-    if (family.size === 1) for (const last of family) last.#family = null
+    if (family.size === 1) for (const last of family) last.#forks = null
   }
 
   /** Index of the first call with a number >= `number`. */

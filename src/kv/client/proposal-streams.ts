@@ -3,19 +3,20 @@ import type { Call, Lane } from './proposal-stream.ts'
 import type { Landscape } from './range-cache.ts'
 
 /**
- * The lanes of a client: for each range one that takes new calls, and those that finish what a split or merge has moved.
+ * All proposal streams of a client: one open stream per range for new calls, plus streams that are draining the calls
+ * moved by a split or merge.
  *
- * Calls of one key are answered in their order: a range's new calls wait until those that came to it from elsewhere are
- * answered, and of these the older ones go first.
+ * To keep the calls for each key in order, a range's open stream waits for its draining streams, which drain oldest
+ * first.
  */
 export class Lanes<Command, Response> {
-  /** By range. */
+  /** The open streams, by range id. */
   readonly #open = new Map<string, Lane<Command, Response>>()
-  /** The oldest first. */
-  #finishing: Lane<Command, Response>[] = []
+  /** The draining streams, oldest first. */
+  #draining: Lane<Command, Response>[] = []
   #ages = 0
 
-  /** The lane that takes the range's new calls. */
+  /** Returns the stream for a range's new calls. */
   of(range: string): Lane<Command, Response> | undefined {
     return this.#open.get(range)
   }
@@ -25,69 +26,69 @@ export class Lanes<Command, Response> {
   }
 
   *all(): Iterable<Lane<Command, Response>> {
-    yield* this.#finishing
+    yield* this.#draining
     yield* this.#open.values()
   }
 
-  /** Whether it must wait for calls of older lanes. */
+  /** Whether the stream must wait for older streams of the same range to drain. */
   isHeld(lane: Lane<Command, Response>): boolean {
     const { id } = lane.descriptor
-    for (const each of this.#finishing) {
+    for (const each of this.#draining) {
       if (lane.age > 0 && each.age >= lane.age) return false
       if (each.descriptor.id === id && each.length > 0) return true
     }
     return false
   }
 
-  /** Those that wait for calls of this one: see {@link isHeld}. */
+  /** Returns the streams that are waiting for this one; see {@link isHeld}. */
   behind(lane: Lane<Command, Response>): Lane<Command, Response>[] {
     if (lane.age === 0) return []
     const { id } = lane.descriptor
     return [...this.all()].filter(({ descriptor, age }) => descriptor.id === id && (age === 0 || age > lane.age))
   }
 
-  /** Drops lanes that have nothing left to finish; true where others may go on. */
+  /** Closes the streams that have finished draining. Returns true if there were any, so that others may proceed. */
   settle(): boolean {
-    if (!this.#finishing.some((lane) => lane.length === 0)) return false
-    for (const lane of this.#finishing) if (lane.length === 0) lane.close()
-    this.#finishing = this.#finishing.filter((lane) => lane.length > 0)
+    if (!this.#draining.some((lane) => lane.length === 0)) return false
+    for (const lane of this.#draining) if (lane.length === 0) lane.close()
+    this.#draining = this.#draining.filter((lane) => lane.length > 0)
     return true
   }
 
   clear(): void {
     this.#open.clear()
-    this.#finishing = []
+    this.#draining = []
   }
 
-  /** Moves calls whose keys belong to another range now; order and numbers stay. */
-  reroute(landscape: Landscape): void {
-    const current = newest(landscape.list())
+  /** Moves calls whose keys now belong to another range, keeping their order and sequence numbers. */
+  reroute(rangeCache: Landscape): void {
+    const current = newest(rangeCache.list())
     const age = ++this.#ages
     const arrived: Lane<Command, Response>[] = []
     for (const lane of [...this.all()]) {
       const own = current.get(lane.descriptor.id)
       if (own === undefined || own.epoch.version !== lane.descriptor.epoch.version) lane.rewind()
       if (own !== undefined) lane.descriptor = own
-      arrived.push(...this.#moved(lane, landscape, age))
+      arrived.push(...this.#moved(lane, rangeCache, age))
       if (own === undefined && lane.length === 0 && lane.age === 0) this.#close(lane)
     }
-    // Who comes has been waiting for longer than what is called from now on.
+    // Make the target's open stream drain too, so that future calls queue behind the moved ones.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue
       this.#open.delete(descriptor.id)
       taking.age = age
-      this.#finishing.push(taking)
+      this.#draining.push(taking)
     }
-    this.#finishing = [...this.#finishing, ...arrived].sort((a, b) => a.age - b.age)
+    this.#draining = [...this.#draining, ...arrived].sort((a, b) => a.age - b.age)
   }
 
-  #moved(lane: Lane<Command, Response>, landscape: Landscape, age: number): Iterable<Lane<Command, Response>> {
+  #moved(lane: Lane<Command, Response>, rangeCache: Landscape, age: number): Iterable<Lane<Command, Response>> {
     const { id } = lane.descriptor
     const forks = new Map<string, Lane<Command, Response>>()
-    const calls: Call<Command, Response>[] = lane.extract((call) => (landscape.locate(call.key)?.id ?? id) !== id)
+    const calls: Call<Command, Response>[] = lane.extract((call) => (rangeCache.locate(call.key)?.id ?? id) !== id)
     for (const call of calls) {
-      const descriptor = landscape.locate(call.key)!
+      const descriptor = rangeCache.locate(call.key)!
       let fork = forks.get(descriptor.id)
       if (fork === undefined) {
         fork = lane.fork(descriptor, lane.age === 0 ? age : lane.age)
@@ -107,7 +108,7 @@ export class Lanes<Command, Response> {
   }
 }
 
-/** What is left of an old descriptor may stand beside the new one of the same range. */
+/** Returns the newest descriptor of each range. The cache may also hold a fragment of an older one. */
 function newest(ranges: readonly RangeDescriptor[]): Map<string, RangeDescriptor> {
   const current = new Map<string, RangeDescriptor>()
   for (const each of ranges) {

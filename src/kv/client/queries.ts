@@ -6,7 +6,7 @@ import type { Leaders } from './leader-cache.ts'
 import { CUT_OFF_MS, overdueCode } from './timeout-code.ts'
 import type { RangeTransport } from './transport.ts'
 
-/** What queries need of the client they belong to. */
+/** What the owning client provides to its queries. */
 interface QueriesContext {
   locate(key: Uint8Array): RangeDescriptor | undefined
   learn(error: BrokerError | null): boolean
@@ -28,7 +28,7 @@ interface Pending<Query, Answer> {
   readonly reject: (error: Error) => void
 }
 
-/** The reads under way: asked again, elsewhere where a hint says so, until an answer or the deadline. */
+/** Tracks pending queries and retries them, following redirects, until they succeed or reach their deadline. */
 export class Queries<Query, Answer> {
   readonly #transport: RangeTransport<unknown, unknown, Query, Answer>
   readonly #clock: Clock
@@ -63,13 +63,13 @@ export class Queries<Query, Answer> {
     })
   }
 
-  /** Looks at deadlines and silence; true while any query is under way. */
+  /** Expires overdue queries and resends unanswered ones. Returns true if any are still pending. */
   tick(nowMs: number): boolean {
     for (const pending of [...this.#pending]) {
       const range = this.#context.locate(pending.key)
       const isCutOff = range !== undefined && this.isCutOff(range, nowMs - pending.bornMs)
       if (isCutOff || pending.deadlineMs <= nowMs) {
-        const message = `Cannot read in time: ${pending.lastError?.message ?? 'no answer'}`
+        const message = `Query timed out: ${pending.lastError?.message ?? 'no response'}`
         const code = isCutOff ? 'NO_QUORUM' : overdueCode(pending.lastError)
         this.#reject(pending, new BrokerError(code, message, { cause: pending.lastError }))
       } else if (nowMs - pending.sentMs >= this.#limits.attemptMs) {
@@ -81,7 +81,7 @@ export class Queries<Query, Answer> {
     return this.#pending.size > 0
   }
 
-  /** The range has been silent for so long, and no majority of it can be reached. */
+  /** Whether the range has been silent for {@link CUT_OFF_MS} and no quorum of its voters is reachable. */
   isCutOff(range: RangeDescriptor, silentMs: number): boolean {
     return silentMs >= CUT_OFF_MS && this.#transport.reachesMajority?.(range) === false
   }
@@ -95,7 +95,7 @@ export class Queries<Query, Answer> {
     pending.sentMs = this.#context.now()
     const range = this.#context.locate(pending.key)
     if (range === undefined) {
-      this.#failed(pending, new BrokerError('RANGE_NOT_FOUND', 'Cannot read: no range that holds the key is known'))
+      this.#failed(pending, new BrokerError('RANGE_NOT_FOUND', 'Cannot read: no known range contains the key'))
       return
     }
     const { key, query, linearizable, here } = pending

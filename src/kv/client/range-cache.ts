@@ -2,23 +2,24 @@ import { compareBytes, overlaps, subtract, within } from '../engine/bytes.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * A client's map of one service's ranges. What it is told is a hint and may be old: along every key the epoch's version
- * only rises, so the higher one is the truth.
+ * A client's cache of one service's range descriptors. Updates may be stale. The boundary version at any key only
+ * increases, so the descriptor with the higher version wins.
  *
- * Where a new descriptor covers a part of an old one, the rest of the old one stays: its range knows who took over.
+ * If a new descriptor covers only part of an old one, the remainder stays cached, because the old range can redirect to
+ * the current owner.
  */
 export class Landscape {
-  /** By start; without overlaps. */
+  /** Non-overlapping descriptors, sorted by start key. */
   #ranges: RangeDescriptor[] = []
 
-  /** Learns descriptors; true where that changed anything. */
+  /** Adds descriptors to the cache. Returns true if it changed. */
   update(descriptors: readonly RangeDescriptor[]): boolean {
     let changed = false
     for (const descriptor of descriptors) if (this.#learn(descriptor)) changed = true
     return changed
   }
 
-  /** The range of `key`; undefined where the map has a hole. */
+  /** Returns the range that contains `key`, or undefined if none is cached. */
   locate(key: Uint8Array): RangeDescriptor | undefined {
     const ranges = this.#ranges
     let low = 0
@@ -41,7 +42,7 @@ export class Landscape {
     const overlapping = this.#ranges.filter((each) => overlaps(each, next))
     for (const each of overlapping) {
       const newer = next.epoch.version - each.epoch.version || next.epoch.confVersion - each.epoch.confVersion
-      // Of one generation there is one range a key; an older one may only fill what no newer one covers.
+      // Ignore a descriptor that is older than one it overlaps, or that is already cached.
       if (newer < 0 || (newer === 0 && overlapping.length === 1)) return false
     }
     const rest = overlapping.flatMap((each) => subtract(each, [next]).map((bounds) => ({ ...each, ...bounds })))

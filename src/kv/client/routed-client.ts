@@ -16,17 +16,20 @@ import { type RangeTransport, refusesGrowth } from './transport.ts'
 export interface RoutedClientOptions<Command, Response, Query, Answer> {
   service: ServiceName
   transport: RangeTransport<Command, Response, Query, Answer>
-  /** Unique for ever: names this client's streams. */
+  /** A globally unique id, used as the prefix of this client's stream ids. */
   incarnation: string
   clock: Clock
   random: Random
   log: Logger
-  /** Approximate size of a command, for limits. Default 64 bytes for each. */
+  /** Estimates the size of a command for the queue limits. Default 64 bytes. */
   commandBytes?: ((command: Command) => number) | undefined
   limits?: Partial<ClientLimits>
-  /** Whether a command needs space: then a store with too little of it refuses it. Default: all do. */
+  /**
+   * Whether a command needs disk space, and so is rejected by a store whose disk is almost full. Default: all commands
+   * do.
+   */
   grows?: ((command: Command) => boolean) | undefined
-  /** Why a command is not taken now: it fails at once, without a try. */
+  /** Returns an error to fail a command immediately without sending it, or null to accept it. */
   refuses?: (command: Command) => BrokerError | null
 }
 
@@ -34,20 +37,20 @@ export interface ClientLimits {
   /** Default deadline of a call, in milliseconds. Default 10,000. */
   deadlineMs: number
   /**
-   * Silence after which unanswered batches are sent again, in milliseconds; and as much more for each MiB of them.
-   * Default 1,000.
+   * Time without a response after which batches are resent, in ms, plus the same again per MiB in flight. Default
+   * 1,000.
    */
   attemptMs: number
-  /** First and longest wait before a retry, in milliseconds; doubled by each failure. Default 5 and 100. */
+  /** Minimum and maximum retry backoff in ms. It doubles with each failure. Default 5 and 100. */
   backoffMsMin: number
   backoffMsMax: number
-  /** Most commands and bytes under way for a range: beyond, OVERLOADED. Default 65,536 and 64 MiB. */
+  /** Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 65,536 and 64 MiB. */
   commandsMax: number
   bytesMax: number
-  /** Most commands and bytes of a batch. Default 4,096 and 1 MiB. */
+  /** Maximum commands and bytes per batch. Default 4,096 and 1 MiB. */
   batchCommandsMax: number
   batchBytesMax: number
-  /** Bytes that are sent to a range before its answers, beside one batch. Default 2 MiB. */
+  /** Maximum unacknowledged bytes per range, which one batch may exceed. Default 2 MiB. */
   windowBytesMax: number
 }
 
@@ -65,42 +68,44 @@ export const CLIENT_LIMITS: ClientLimits = {
   windowBytesMax: 2 * MIB,
 }
 
-/** How often deadlines and silence are looked at, in milliseconds. */
+/** Interval for checking deadlines and response timeouts, in ms. */
 const TICK_MS = 100
-const ASK_AROUND_MS = 100
+const REFRESH_INTERVAL_MS = 100
 
 /**
- * The client of one service's ranges: one {@link Lane} a range, flushed once a turn.
+ * The client for one service's ranges. It keeps one {@link Lane} per range and flushes them once per loop iteration.
  *
- * Hot path: each committed command of dist, inbox and retain passes here. It costs one object; no promise with
- * `mutateWith`, no timer (one tick serves all calls). From call to answer, with range and memory engine, 1.2 us a
- * command where 16 or more share a turn, 6 us alone (`bench/micro/store.ts`).
+ * Hot path: every command of dist, inbox and retain passes through here. A command costs one object, no timer (one tick
+ * serves all calls) and, with `mutateWith`, no promise. From call to response with the memory engine, a command takes
+ * 1.2 us in batches of 16 or more, and 6 us alone (`bench/micro/store.ts`).
  */
 export class RoutedClient<Command, Response, Query, Answer> implements RangeClient<Command, Response, Query, Answer> {
   readonly #options: RoutedClientOptions<Command, Response, Query, Answer>
   readonly #limits: ClientLimits
-  readonly #landscape = new Landscape()
-  readonly #lanes = new Lanes<Command, Response>()
+  readonly #rangeCache = new Landscape()
+  readonly #proposalStreams = new Lanes<Command, Response>()
   readonly #queries: Queries<Query, Answer>
-  /** Who is believed to lead, by range. */
   readonly #leaders = new Leaders()
   #dirty: Lane<Command, Response>[] = []
-  #homeless: Call<Command, Response>[] = []
+  #unrouted: Call<Command, Response>[] = []
   #streams = 0
   #scheduled = false
   #closed = false
   #stopTick: (() => void) | null = null
-  /** Monotonic time of this turn; 0 = not read yet. */
+  /** Monotonic time, cached for the current loop iteration; 0 if not read yet. */
   #nowMs = 0
-  /** Not before then is the landscape looked at for errors that may come in thousands. */
-  #askAroundMs = 0
+  /**
+   * The earliest time for the next error-triggered cache refresh. It is rate limited because errors can arrive by the
+   * thousand.
+   */
+  #nextRefreshMs = 0
 
   constructor(options: RoutedClientOptions<Command, Response, Query, Answer>) {
     this.#options = options
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
-    this.#landscape.update(options.transport.landscape())
+    this.#rangeCache.update(options.transport.landscape())
     this.#queries = new Queries(options, this.#limits, {
-      locate: (key) => this.#landscape.locate(key),
+      locate: (key) => this.#rangeCache.locate(key),
       learn: (error) => this.#learn(error),
       leaders: this.#leaders,
       now: () => this.#now(),
@@ -124,8 +129,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const deadlineMs = Math.ceil(this.#now() + (options?.deadlineMs ?? this.#limits.deadlineMs))
     const received = options?.received ?? null
     const call = { key, command, done, tag, bytes, deadlineMs, number: 0, received, answered: false, response: null }
-    const lane = this.#homeless.length > 0 ? null : this.#laneOf(key)
-    if (lane === null ? this.#closed || this.#homeless.length >= this.#limits.commandsMax : this.#isFull(lane, bytes)) {
+    const lane = this.#unrouted.length > 0 ? null : this.#streamOf(key)
+    if (lane === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(lane, bytes)) {
       const error = this.#refusal(lane)
       if (lane !== null) lane.refusals++
       this.#options.transport.schedule(() => {
@@ -134,7 +139,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
       })
       return
     }
-    if (lane === null) this.#homeless.push(call)
+    if (lane === null) this.#unrouted.push(call)
     else this.#push(lane, call)
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
@@ -147,16 +152,16 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   locate(key: Uint8Array): RangeDescriptor {
-    const found = this.#landscape.locate(key) ?? this.#refreshed(key)
+    const found = this.#rangeCache.locate(key) ?? this.#refreshed(key)
     if (found === undefined) {
-      const message = `Cannot find the range of a key: no range of "${this.#options.service}" that holds it is known`
+      const message = `No known range of "${this.#options.service}" contains the key`
       throw new BrokerError('RANGE_NOT_FOUND', message)
     }
     return found
   }
 
   leader(key: Uint8Array): string {
-    const range = this.#landscape.locate(key) ?? this.#refreshed(key)
+    const range = this.#rangeCache.locate(key) ?? this.#refreshed(key)
     return range === undefined ? '' : this.#leaders.of(range)
   }
 
@@ -167,14 +172,17 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     this.#stopTick = null
     const error = this.#closedError()
     this.#queries.close(error)
-    for (const call of this.#homeless.splice(0)) this.#finish(call, error, null)
-    for (const lane of this.#lanes.all()) {
+    for (const call of this.#unrouted.splice(0)) this.#finish(call, error, null)
+    for (const lane of this.#proposalStreams.all()) {
       for (const call of lane.extract(() => true)) this.#finish(call, error, null)
     }
-    this.#lanes.clear()
+    this.#proposalStreams.clear()
   }
 
-  /** Also where a caller is yet to hear of that: a smaller command would go before the one that it calls again. */
+  /**
+   * Whether the stream rejects new calls. It also does while a rejection is undelivered, or a smaller command could
+   * overtake the rejected one's retry.
+   */
   #isFull(lane: Lane<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
     return lane.refusals > 0 || lane.length >= commandsMax || (lane.length > 0 && lane.bytes + bytes > bytesMax)
@@ -191,14 +199,14 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   /**
-   * Calls whose range is not known yet, in order: as soon as it is, they go on before all that come later. Those that wait for
-   * the same are given up together, as in {@link #expire}.
+   * Routes the calls whose range was unknown, in order and ahead of later calls. Calls that wait for the same range
+   * expire together, as in {@link #expire}.
    */
-  #settleHomeless(nowMs: number): void {
-    if (this.#homeless.length === 0) return
+  #routeUnrouted(nowMs: number): void {
+    if (this.#unrouted.length === 0) return
     const waiting = new Map<Lane<Command, Response> | null, Call<Command, Response>[]>()
-    for (const call of this.#homeless.splice(0)) {
-      const lane = this.#laneOf(call.key)
+    for (const call of this.#unrouted.splice(0)) {
+      const lane = this.#streamOf(call.key)
       const before = waiting.get(lane)
       if (before !== undefined) before.push(call)
       else if (lane === null || this.#isFull(lane, call.bytes)) waiting.set(lane, [call])
@@ -206,7 +214,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     }
     const isDue = (calls: readonly Call<Command, Response>[]) => calls.some(({ deadlineMs }) => deadlineMs <= nowMs)
     const all = [...waiting]
-    this.#homeless = all.flatMap(([, calls]) => (isDue(calls) ? [] : calls))
+    this.#unrouted = all.flatMap(([, calls]) => (isDue(calls) ? [] : calls))
     for (const [lane, calls] of all) {
       if (isDue(calls)) for (const call of calls) this.#finish(call, this.#refusal(lane), null)
     }
@@ -220,13 +228,13 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return this.#nowMs
   }
 
-  #laneOf(key: Uint8Array): Lane<Command, Response> | null {
-    const descriptor = this.#closed ? undefined : (this.#landscape.locate(key) ?? this.#refreshed(key))
+  #streamOf(key: Uint8Array): Lane<Command, Response> | null {
+    const descriptor = this.#closed ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
     if (descriptor === undefined) return null
-    let lane = this.#lanes.of(descriptor.id)
+    let lane = this.#proposalStreams.of(descriptor.id)
     if (lane === undefined) {
       lane = new Lane<Command, Response>(descriptor, this.#newStream())
-      this.#lanes.add(lane)
+      this.#proposalStreams.add(lane)
     }
     return lane
   }
@@ -237,15 +245,15 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
 
   #refreshed(key: Uint8Array): RangeDescriptor | undefined {
     this.#learn(null)
-    return this.#landscape.locate(key)
+    return this.#rangeCache.locate(key)
   }
 
   #refusal(lane: Lane<Command, Response> | null): BrokerError {
     const { service } = this.#options
     if (this.#closed) return this.#closedError()
     if (lane === null)
-      return new BrokerError('RANGE_NOT_FOUND', `Cannot run a command: no range of "${service}" holds its key`)
-    const message = `Cannot run a command on range "${lane.descriptor.id}": ${lane.length} with ${lane.bytes} bytes are under way`
+      return new BrokerError('RANGE_NOT_FOUND', `Cannot run a command: no known range of "${service}" contains its key`)
+    const message = `Range "${lane.descriptor.id}" is overloaded: ${lane.length} commands (${lane.bytes} bytes) are pending`
     return new BrokerError('OVERLOADED', message)
   }
 
@@ -280,7 +288,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
 
   #send(lane: Lane<Command, Response>): void {
     const { transport } = this.#options
-    if (this.#lanes.isHeld(lane)) return
+    if (this.#proposalStreams.isHeld(lane)) return
     for (let shipment = lane.ship(this.#limits); shipment !== null; shipment = lane.ship(this.#limits)) {
       const { run } = shipment
       const { attempt, answered } = lane
@@ -305,7 +313,7 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     this.#release(lane)
   }
 
-  /** Hands out the answers that have no unanswered call before them. */
+  /** Delivers responses in order, up to the first call that is still pending. */
   #release(lane: Lane<Command, Response>): void {
     for (let call = lane.shiftAnswered(); call !== null; call = lane.shiftAnswered()) {
       if (call.response === LOST) this.#finish(call, this.#lostAnswer(lane), null)
@@ -315,21 +323,22 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
       }
     }
     if (lane.unsent > 0) this.#markDirty(lane)
-    if (lane.age === 0 || lane.length > 0 || !this.#lanes.settle()) return
-    for (const each of this.#lanes.all()) if (each.unsent > 0) this.#markDirty(each)
+    if (lane.age === 0 || lane.length > 0 || !this.#proposalStreams.settle()) return
+    for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
   }
 
   #lostAnswer(lane: Lane<Command, Response>): BrokerError {
-    const message = `A command on range "${lane.descriptor.id}" was applied, but its answer is no longer kept`
+    const message = `A command on range "${lane.descriptor.id}" was applied, but its response is no longer cached`
     return new BrokerError('UNAVAILABLE', message)
   }
 
-  /** @param answered the lane's, when the batch left */
+  /** Handles a failed batch. `answered` is the stream's acknowledged number at the time the batch was sent. */
   #failed(lane: Lane<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     lane.lastError = error
     const growth = refusesGrowth(error)
     if (ERRORS[error.code].retry === 'never' || growth) {
-      // There may be room again in a moment: what came behind would go before, as its callers try again.
+      // If the disk is full, fail all later commands that need space too. Otherwise they could overtake the callers'
+      // retries once space is freed.
       const to = growth ? Number.POSITIVE_INFINITY : run.first + run.count
       const failed = lane.extract(
         ({ number, answered, command }) =>
@@ -338,25 +347,28 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
       for (const call of failed) this.#finish(call, error, null)
       this.#release(lane)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // The range says less than it had acknowledged before this batch left: it has forgotten the stream, not missed
-      // a batch. What is unanswered was not applied there.
+      // If the range reports less than it had already acknowledged, it has evicted the stream rather than missed a
+      // batch. None of the pending calls was applied there.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) lane.renew(this.#newStream())
     }
-    // What is left needs no space, and may go at once.
+    // After a disk-full error the remaining commands need no space, so they can be resent immediately.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.doubt(lane.descriptor, error)
     this.#retry(lane, learned)
   }
 
-  /** Sends again from the first unanswered: at once where something new was learned, else after a while. */
+  /**
+   * Resends from the first pending call: immediately if the error brought new routing information, otherwise after a
+   * backoff.
+   */
   #retry(lane: Lane<Command, Response>, learned: boolean): void {
     if (lane.closed) return
     lane.rewind()
     if (lane.length === 0) return
     lane.failures++
     lane.progressMs = this.#now()
-    // Two that name each other would send it around without a pause.
+    // Limit immediate retries, or two replicas that redirect to each other would cause a busy loop.
     if (learned && (lane.failures <= 3 || lane.waited)) {
       lane.waited = false
       this.#markDirty(lane)
@@ -378,68 +390,75 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return full * (0.5 + this.#options.random.float() / 2)
   }
 
-  /** Takes what the error tells about ranges and leaders; true where that is new. */
+  /** Updates the range and leader caches from an error. Returns true if either changed. */
   #learn(error: BrokerError | null): boolean {
     const hint = (error?.hint ?? {}) as { descriptors?: RangeDescriptor[] }
     const learned = this.#leaders.learn(error)
-    const told = [...(hint.descriptors ?? [])]
-    if (this.#asksAround(error)) told.push(...this.#options.transport.landscape())
-    if (told.length === 0 || !this.#landscape.update(told)) return learned
+    const descriptorsSeen = [...(hint.descriptors ?? [])]
+    if (this.#shouldRefreshCache(error)) descriptorsSeen.push(...this.#options.transport.landscape())
+    if (descriptorsSeen.length === 0 || !this.#rangeCache.update(descriptorsSeen)) return learned
     this.#reroute()
     return true
   }
 
-  /** Whether the map may be old: also where a replica does not answer, for it may not be one any more. */
-  #asksAround(error: BrokerError | null): boolean {
+  /** Whether to refresh the range cache. That includes an unresponsive replica, which may have been removed. */
+  #shouldRefreshCache(error: BrokerError | null): boolean {
     if (error === null || error.code === 'EPOCH_MISMATCH' || error.code === 'RANGE_NOT_FOUND') return true
-    if (!isDoubtful(error) || this.#now() < this.#askAroundMs) return false
-    this.#askAroundMs = this.#now() + ASK_AROUND_MS
+    if (!isDoubtful(error) || this.#now() < this.#nextRefreshMs) return false
+    this.#nextRefreshMs = this.#now() + REFRESH_INTERVAL_MS
     return true
   }
 
   #reroute(): void {
-    this.#lanes.reroute(this.#landscape)
-    // Answers that waited for a call which went elsewhere wait no longer.
-    for (const lane of [...this.#lanes.all()]) this.#release(lane)
-    for (const lane of this.#lanes.all()) this.#markDirty(lane)
+    this.#proposalStreams.reroute(this.#rangeCache)
+    // Deliver the responses that were queued behind a call that has now moved to another stream.
+    for (const lane of [...this.#proposalStreams.all()]) this.#release(lane)
+    for (const lane of this.#proposalStreams.all()) this.#markDirty(lane)
   }
 
   #tick(): void {
     this.#stopTick = null
     const nowMs = this.#now()
-    this.#settleHomeless(nowMs)
-    let busy = this.#queries.tick(nowMs) || this.#homeless.length > 0
-    for (const lane of [...this.#lanes.all()]) {
+    this.#routeUnrouted(nowMs)
+    let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
+    for (const lane of [...this.#proposalStreams.all()]) {
       if (lane.length === 0) continue
       const isCutOff = this.#queries.isCutOff(lane.descriptor, nowMs - lane.answeredMs)
-      // To give up what is next in turn would only have it come again.
-      const getsOn = lane.servedMs > 0 && nowMs - lane.servedMs < this.#limits.attemptMs
-      const dueMs = getsOn ? nowMs - 2 * this.#limits.deadlineMs : nowMs
+      // Extend the deadline while the range is making progress. Failing calls that are about to be served would only
+      // cause retries.
+      const isProgressing = lane.servedMs > 0 && nowMs - lane.servedMs < this.#limits.attemptMs
+      const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
       if (isCutOff || lane.overdue(dueMs)) this.#expire(lane, isCutOff ? 'NO_QUORUM' : overdueCode(lane.lastError))
-      if (lane.sent > 0 && !lane.waiting && nowMs - lane.progressMs >= this.#patienceMs(lane)) {
-        const message = `No answer from range "${lane.descriptor.id}" within ${Math.round(this.#patienceMs(lane))} ms`
+      if (lane.sent > 0 && !lane.waiting && nowMs - lane.progressMs >= this.#attemptTimeoutMs(lane)) {
+        const message = `No response from range "${lane.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(lane))} ms`
         lane.lastError = new BrokerError('TIMEOUT', message)
         this.#learn(null)
         this.#leaders.doubt(lane.descriptor, lane.lastError)
         this.#retry(lane, false)
       }
     }
-    // Asked last: what was learned above may have moved calls to new lanes.
-    for (const lane of this.#lanes.all()) if (lane.length > 0) busy = true
-    // Whoever was answered above may have called again, and set it.
+    // Check this last, because the cache updates above may have moved calls to new streams.
+    for (const lane of this.#proposalStreams.all()) if (lane.length > 0) busy = true
+    // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
-  /** What is on its way is not sent again for being large: that would only make it more. */
-  #patienceMs({ sentBytes }: Lane<Command, Response>): number {
+  /**
+   * Returns the response timeout. It grows with the bytes in flight, because resending a large batch would only add
+   * load.
+   */
+  #attemptTimeoutMs({ sentBytes }: Lane<Command, Response>): number {
     return this.#limits.attemptMs * (1 + sentBytes / MIB)
   }
 
-  /** All at once, also those that wait for this lane: what was called later would go before, as their callers try again. */
+  /**
+   * Fails all pending calls of the stream and of the streams waiting for it. Otherwise later calls could overtake the
+   * callers' retries.
+   */
   #expire(lane: Lane<Command, Response>, code: ErrorCode): void {
-    const message = `Cannot run a command on range "${lane.descriptor.id}" in time: ${lane.lastError?.message ?? 'it does not answer'}`
+    const message = `A command on range "${lane.descriptor.id}" timed out: ${lane.lastError?.message ?? 'no response'}`
     const error = new BrokerError(code, message, { cause: lane.lastError })
-    const lanes = [lane, ...this.#lanes.behind(lane)]
+    const lanes = [lane, ...this.#proposalStreams.behind(lane)]
     const calls = lanes.flatMap((each) => each.extract(({ answered }) => !answered))
     this.#options.transport.abandon?.(lane.descriptor)
     for (const call of calls) this.#finish(call, error, null)
@@ -468,6 +487,9 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   }
 
   #threw(cause: unknown): void {
-    this.#options.log.error({ err: cause, service: this.#options.service }, 'A callback of a range command threw')
+    this.#options.log.error(
+      { err: cause, service: this.#options.service },
+      'A range command callback threw an exception',
+    )
   }
 }

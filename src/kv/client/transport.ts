@@ -4,48 +4,52 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 
 /**
- * How a client's batches reach the stores: a direct call in the same process, a stream to another one.
+ * Carries a client's batches to the stores, by direct call within the process or by RPC to another node.
  *
- * Any answer may be missing, late, or come twice: numbers and deadlines are the client's. An answer never comes before
- * the call returns.
+ * A response may be lost, delayed or duplicated; the client handles that with sequence numbers and deadlines. Callbacks
+ * are never invoked synchronously.
  */
 export interface RangeTransport<Command, Response, Query, Answer> {
   propose(store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void
   query(store: string, request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void
-  /** The store of this process; absent where there is no other one. */
+  /** The local store's id; absent if there are no other stores. */
   readonly here?: string
-  /** Every range of the service as known here: a hint. */
+  /** Returns all ranges of the service that this node knows. The result may be stale. */
   landscape(): readonly RangeDescriptor[]
-  /** False: as far as is known here, no majority of the range's voters can be reached. A hint; default true. */
+  /** Returns false if no quorum of the range's voters appears to be reachable. If omitted, a quorum is assumed. */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
-   * Commands for the range were given up: those that are held up on their way are not to arrive any more, behind what their callers
-   * do next, perhaps on another node. Absent where nothing can be held up.
+   * Called when commands for the range have timed out. Discards any that are delayed in transit, so that they cannot
+   * arrive after their callers' later commands, possibly sent from another node. Omit it if the transport cannot delay
+   * commands.
    */
   abandon?(range: RangeDescriptor): void
-  /** Calls `flush` soon, when batches are best handed over: what one turn brings travels together. */
+  /** Schedules `flush` so that the commands of one loop iteration are sent together. */
   schedule(flush: () => void): void
 }
 
-/** Hint of an OVERLOADED: the store takes what needs no space. */
+/** The hint of an OVERLOADED error from a store that still accepts commands that need no disk space. */
 export const GROWTH_REFUSED = { growth: 'refused' } as const
 
-/** Said by {@link GROWTH_REFUSED}, which may have come over a link. */
+/**
+ * Whether an error has the {@link GROWTH_REFUSED} hint. Compares by value, because the error may have crossed the
+ * network.
+ */
 export function refusesGrowth({ code, hint }: BrokerError): boolean {
   return code === 'OVERLOADED' && (hint as Partial<typeof GROWTH_REFUSED> | null)?.growth === GROWTH_REFUSED.growth
 }
 
 export interface CommandBatch<Command> {
   range: string
-  /** The boundary's generation that the client routed by. */
+  /** The boundary version that the client used for routing. */
   epochVersion: number
   run: Run
-  /** One for each command. */
+  /** One key per command. */
   keys: readonly Uint8Array[]
   commands: readonly Command[]
   /** Approximate size of the commands. */
   bytes: number
-  /** Somebody waits only until a majority has received it: see {@link BatchAnswer}. */
+  /** Whether the client wants an early acknowledgement; see {@link BatchAnswer}. */
   early: boolean
 }
 
@@ -58,8 +62,8 @@ export interface QueryRequest<Query> {
 }
 
 /**
- * `responses` has one for each command. Null: the answer is still to come, but a majority of the range's voters has
- * received the batch, where it will be applied. That may be said of an `early` one, once.
+ * The callback for a batch, with one response per command. For an `early` batch it may first be called once with null
+ * responses, meaning that a quorum has received the batch and will apply it.
  */
 export type BatchAnswer<Response> = (
   error: BrokerError | null,

@@ -2,17 +2,17 @@ import type { ConfigChange, ConfState, ReplicaId } from './contract.ts'
 import { Quorum } from './quorum.ts'
 
 /**
- * One configuration of the group, immutable, and the rule by which the next one comes from it.
+ * An immutable group configuration, with the rules for deriving the next one.
  *
- * A change of one voter is made at once, since the majorities before and after overlap; a larger one goes through a
- * joint configuration. It is in force when its entry is committed and handed out, on every replica.
+ * A change of a single voter takes one step, because the old and new majorities overlap. A larger change goes through a
+ * joint configuration. On every replica, a change takes effect when its committed entry is returned in a Ready.
  *
  * Source: Ongaro, thesis, 4.1 and 4.3.
  */
 export class Membership {
   readonly state: ConfState
   readonly quorum: Quorum
-  /** Everybody that is sent entries, in ascending order. */
+  /** All replicas that receive entries, in ascending order. */
   readonly members: readonly ReplicaId[]
   readonly #voters: ReadonlySet<ReplicaId>
 
@@ -27,17 +27,17 @@ export class Membership {
     return this.state.outgoing.length > 0
   }
 
-  /** Votes in either half. */
+  /** Whether `id` is a voter in either half of the configuration. */
   isVoter(id: ReplicaId): boolean {
     return this.#voters.has(id)
   }
 
-  /** Votes still when a joint configuration has been left. */
+  /** Whether `id` is still a voter after the joint configuration, if any, has been left. */
   staysVoter(id: ReplicaId): boolean {
     return this.state.voters.includes(id)
   }
 
-  /** Why `change` cannot be made now; null if it can. */
+  /** Returns the reason why `change` is invalid now, or null if it is valid. */
   objection(change: ConfigChange): string | null {
     const { members } = change
     if (this.joint)
@@ -54,7 +54,7 @@ export class Membership {
     return null
   }
 
-  /** The configuration after `change`, to which there is no {@link objection}. */
+  /** Returns the configuration after `change`, which must have no {@link objection}. */
   after(change: ConfigChange): Membership {
     return this.joint ? this.#left() : this.#changed(change)
   }

@@ -1,17 +1,17 @@
 import type { ErrorCode } from '../../base/errors.ts'
 
-/** One replica of the group: a positive integer, never used twice in a group, also not after a removal. */
+/** A replica id: a positive integer that is never reused within a group, even after a removal. */
 export type ReplicaId = number
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
-/** What must survive a crash besides the entries. */
+/** The Raft state that must survive a crash, apart from the log entries. */
 export interface HardState {
   term: number
   vote: ReplicaId | null
   /**
-   * Highest index known to be committed. It is only written along with something else, never for its own sake: an entry
-   * that is on disk has with it the commit index that was known when it came, which safe configuration changes need.
+   * The highest index known to be committed. It is written only together with other changes. Each persisted entry is
+   * thus accompanied by the commit index known when it arrived, which safe configuration changes rely on.
    */
   commit: number
 }
@@ -20,21 +20,21 @@ export interface Entry {
   index: number
   term: number
   type: 'command' | 'config' | 'empty'
-  /** The host's bytes; of a `config` entry too. Owned by the log from the moment of proposing: never changed after. */
+  /** The application's payload, also for `config` entries. It must not be modified after it is proposed. */
   data: Uint8Array
-  /** Of a `config` entry; else null. */
+  /** The configuration change of a `config` entry; otherwise null. */
   change: ConfigChange | null
 }
 
-/** Who belongs to the group. `outgoing` is empty unless the group is in a joint configuration. */
+/** The members of a group. `outgoing` is empty unless the group is in a joint configuration. */
 export interface ConfState {
   voters: readonly ReplicaId[]
-  /** Voters before the joint change: while not empty, every decision needs a majority of both. */
+  /** The voters before a joint change. While it is not empty, every decision needs a majority of both voter sets. */
   outgoing: readonly ReplicaId[]
   learners: readonly ReplicaId[]
   /** Voters of `outgoing` that become learners when the joint configuration is left. */
   learnersNext: readonly ReplicaId[]
-  /** The leader leaves the joint configuration by itself. */
+  /** Whether the leader leaves the joint configuration automatically. */
   autoLeave: boolean
 }
 
@@ -44,15 +44,15 @@ export interface MemberChange {
 }
 
 /**
- * A change of the configuration. More than one voter at a time goes through a joint configuration, which is left by
- * itself, or with `leave: 'explicit'` by a further change without members (which also forces the joint way).
+ * A configuration change. Changing more than one voter goes through a joint configuration, which is left automatically.
+ * `leave: 'explicit'` forces a joint configuration, which must then be left by a further change with no members.
  */
 export interface ConfigChange {
   members: readonly MemberChange[]
   leave: 'auto' | 'explicit'
 }
 
-/** What a snapshot stands for: the state after the entry at `index`. Its data is the host's business. */
+/** Identifies a snapshot: the state after the entry at `index`. The driver transfers the data itself. */
 export interface SnapshotMeta {
   index: number
   term: number
@@ -60,26 +60,32 @@ export interface SnapshotMeta {
 }
 
 /**
- * The log on this replica's disk, as far as writes were reported with `persisted` (it may show more). Reads answer at
- * once: the host holds recent entries in memory.
+ * The replica's stored log. It must contain all writes reported as `persisted`, and may contain more. Reads are
+ * synchronous, so the driver caches recent entries.
  */
 export interface LogStorage {
-  /** First index that {@link entries} can give; 1 more than the index that the log was compacted to. */
+  /** The first index that {@link entries} can return: the compaction point plus 1. */
   firstIndex(): number
-  /** Last index; `firstIndex() - 1` where there is none. */
+  /** The last index, or `firstIndex() - 1` if the log is empty. */
   lastIndex(): number
-  /** Known from `firstIndex() - 1` to `lastIndex()`; null elsewhere. */
+  /** Returns the term of an index from `firstIndex() - 1` to `lastIndex()`, and null for any other. */
   term(index: number): number | null
-  /** Entries of [lo, hi), at least the first one, then up to `bytesMax`. Empty: not at hand, asked again later. */
+  /**
+   * Returns the entries in [lo, hi), limited to `bytesMax` but at least one. An empty result means "not available yet",
+   * and Raft retries later.
+   */
   entries(lo: number, hi: number, bytesMax: number): Entry[]
-  /** A snapshot that could be sent now, not older than `firstIndex() - 1`; null: none yet, asked again later. */
+  /**
+   * Returns a snapshot that can be sent now, no older than `firstIndex() - 1`. Null means "not available yet", and Raft
+   * retries later.
+   */
   snapshot(): SnapshotMeta | null
 }
 
 interface Envelope {
   from: ReplicaId
   to: ReplicaId
-  /** Of the sender; for a pre-vote, the term that it would campaign in. */
+  /** The sender's term. In a pre-vote, the term that it would campaign in. */
   term: number
 }
 
@@ -90,13 +96,19 @@ export interface AppendMessage extends Envelope {
   entries: readonly Entry[]
   commit: number
   /**
-   * What the sender wants to hear where the log agrees: that all is on disk; at once, too, that it has come; or nothing,
-   * since the append only tells the commit index. Where the log does not agree, it hears so in any case.
+   * The acknowledgement wanted if the logs match. A mismatch is always reported.
+   *
+   * - `stored`: respond when the entries are on disk.
+   * - `received`: also respond immediately on receipt.
+   * - `none`: do not respond, because the message only carries the commit index.
    */
   answer: 'stored' | 'received' | 'none'
 }
 
-/** The log is the leader's up to here, in memory: nothing is promised, and nothing is committed by it. */
+/**
+ * Reports that the follower's in-memory log matches the leader's up to `index`. It promises no durability and commits
+ * nothing.
+ */
 export interface ReceivedMessage extends Envelope {
   type: 'received'
   index: number
@@ -105,9 +117,9 @@ export interface ReceivedMessage extends Envelope {
 export interface AppendAnswer extends Envelope {
   type: 'append-answer'
   accepted: boolean
-  /** Accepted: the log is the leader's up to here. Refused: `previousIndex` of what was refused. */
+  /** If accepted, the logs match up to this index. If rejected, the `previousIndex` of the rejected append. */
   index: number
-  /** Refused: the last place where the logs may agree, and the term there; 0 = unknown. */
+  /** If rejected, the last index at which the logs may match, and its term; 0 if unknown. */
   hintIndex: number
   hintTerm: number
 }
@@ -115,9 +127,9 @@ export interface AppendAnswer extends Envelope {
 export interface HeartbeatMessage extends Envelope {
   type: 'heartbeat'
   commit: number
-  /** Number of the read round that an answer confirms. */
+  /** The ReadIndex round that a response to this heartbeat confirms. */
   round: number
-  /** Nothing is left to do: whoever has everything may sleep, and then does not answer. */
+  /** The group is idle: a follower that has the whole log may quiesce, and then does not respond. */
   quiesce: boolean
 }
 
@@ -127,12 +139,13 @@ export interface HeartbeatAnswer extends Envelope {
 }
 
 /**
- * Both sides of a vote tell what they know to be committed. Else a group may be stuck after a removal: who knows of it
- * cannot lead any more, and who could lead asks by the old configuration, and lacks entries that are not committed.
+ * Vote requests and responses carry the sender's commit index. Without it, a group could get stuck after a removal: a
+ * replica that knows of the removal can no longer lead, while one that could lead campaigns under the old configuration
+ * and lacks uncommitted entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
-  /** Of the entry at `commit`. */
+  /** The term of the entry at `commit`. */
   commitTerm: number
 }
 
@@ -141,7 +154,7 @@ export interface VoteRequest extends VoteEnvelope {
   pre: boolean
   lastIndex: number
   lastTerm: number
-  /** The leader itself asked for this campaign, so a voter that hears it may vote. */
+  /** The leader requested this campaign, so a voter may grant its vote even though it has a live leader. */
   transfer: boolean
 }
 
@@ -151,18 +164,21 @@ export interface VoteAnswer extends VoteEnvelope {
   granted: boolean
 }
 
-/** The host sends the data along, hands the message over when it has all of it, and the sender's host reports. */
+/**
+ * The sender's driver transfers the data and reports the result. The recipient's driver delivers this message once it
+ * has all the data.
+ */
 export interface SnapshotMessage extends Envelope {
   type: 'snapshot'
   snapshot: SnapshotMeta
 }
 
-/** From the leader: campaign now. */
+/** Sent by the leader to make the target of a leadership transfer campaign immediately. */
 export interface TimeoutNow extends Envelope {
   type: 'timeout-now'
 }
 
-/** To the leader: show that you live. */
+/** Asks the leader for an immediate heartbeat. */
 export interface WakeMessage extends Envelope {
   type: 'wake'
 }
@@ -180,8 +196,8 @@ export type Message =
   | WakeMessage
 
 /**
- * Everything handed out for writing up to write number `write` is on disk: entries up to `index`, whose term was `term`,
- * and the hard state of `hardTerm`. The host gives it back as it got it in {@link Ready.persisted}.
+ * Reports that all writes up to the number `write` are on disk: the entries up to `index` (whose term was `term`) and
+ * the hard state of `hardTerm`. The driver passes back the object from {@link Ready.persisted} unchanged.
  */
 export interface Persisted {
   type: 'persisted'
@@ -191,27 +207,30 @@ export interface Persisted {
   hardTerm: number
 }
 
-/** `context` is the host's number for a request; the outcome carries it. */
+/** An input to the state machine. `context` is the driver's id for a request, and is returned with its result. */
 export type Input =
   | { type: 'tick' }
   | { type: 'message'; message: Message }
   | Persisted
-  /** `early`: somebody waits only until a majority has received it, and hears of that by {@link Ready.received}. */
+  /** With `early`, {@link Ready.received} reports when a quorum has the entry in memory. */
   | { type: 'propose'; data: Uint8Array; context: number; early?: boolean }
   | { type: 'change'; change: ConfigChange; data: Uint8Array; context: number }
   | { type: 'read'; context: number }
   | { type: 'transfer'; to: ReplicaId; context: number }
-  /** Elect without waiting for the timeout: a group's first leader, or a split's child. */
+  /** Campaign without waiting for the election timeout, in a new group or after a split. */
   | { type: 'campaign' }
-  /** The host of `id` may be dead: a connection was reset, or gossip suspects it. */
+  /** The node of replica `id` may be dead: a connection was reset, or gossip suspects it. */
   | { type: 'suspect'; id: ReplicaId }
   /** Messages to `id` may have been lost. */
   | { type: 'unreachable'; id: ReplicaId }
-  /** How the snapshot to `id` went. Owed for every `snapshot` message, else that replica gets nothing more. */
+  /**
+   * The result of sending a snapshot to `id`. Required for every `snapshot` message; until then, replication to `id` is
+   * paused.
+   */
   | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean }
-  /** The entry at `index` is committed if it is of `term`: the host knows it from elsewhere. */
+  /** The driver knows from another source that the entry at `index` is committed, if its term is `term`. */
   | { type: 'committed'; index: number; term: number }
-  /** While the host has leases out, the group does not sleep. */
+  /** The group does not quiesce while the driver has leases outstanding. */
   | { type: 'lease'; held: boolean }
 
 export interface Accepted {
@@ -245,37 +264,46 @@ export interface AppliedConfig {
 }
 
 /**
- * Pending effects, in the order in which the host performs them. Writes must reach the disk in the order of Readys; they
- * may share a sync, and be reported late, together or out of order.
+ * The pending effects, in the order in which the driver must perform them. Writes must reach the disk in the order of
+ * their Readys. They may share a sync, and may be reported late, together or out of order.
  */
 export interface Ready {
-  /** Install this snapshot in place of the state and the whole log. */
+  /** A snapshot to install. It replaces the state and the whole log. */
   snapshot: SnapshotMeta | null
-  /** Write to the log; what the log has from the first one's index on is replaced. */
+  /** Entries to append. They replace any existing entries from the first one's index onwards. */
   entries: readonly Entry[]
   hardState: HardState | null
-  /** Give this back when the three above are on disk; null: nothing to write. A later one speaks for all before it. */
+  /**
+   * Pass this to `step` once the three fields above are on disk; null if there is nothing to write. A later report
+   * covers all earlier ones.
+   */
   persisted: Persisted | null
-  /** Send at once: nothing here promises anything. May be lost. */
+  /** Messages that can be sent immediately. They may be lost. */
   messages: readonly Message[]
-  /** Send when this Ready's writes, and all before them, are on disk; at once where there are none. May be lost. */
+  /** Messages to send once the writes of this and all earlier Readys are on disk. They may be lost. */
   afterPersist: readonly Message[]
-  /** Apply in this order. Writes of their effects come after those above. */
+  /** Entries to apply, in order. Their writes must come after the writes above. */
   committed: readonly Entry[]
-  /** The configuration after each `config` entry of `committed`: kept with the applied index. */
+  /** The configuration after each `config` entry in `committed`. Store it with the applied index. */
   configs: readonly AppliedConfig[]
-  /** Requests that are in the log, not yet committed; an entry of another term at that index means that one is lost. */
+  /**
+   * Proposals that were appended but are not committed yet. If an entry of another term commits at that index, the
+   * proposal was lost.
+   */
   accepted: readonly Accepted[]
   refused: readonly Refused[]
   reads: readonly ReadGrant[]
   /**
-   * A majority of the voters has received all entries up to here, if only in memory: what this leader has accepted of them
-   * outlives the death of a minority. 0 = no news for whoever asked.
+   * A quorum has received all entries up to this index, at least in memory, so they survive the failure of a minority.
+   * 0 if no `early` proposal has made progress.
    */
   received: number
-  /** Null where nothing changed. */
+  /** The new role, term and leader; null if unchanged. */
   leadership: Leadership | null
-  /** A bound was hit: call `ready` again soon. False where storage had no entries at hand: then when it has. */
+  /**
+   * A size limit was reached, so call `ready` again soon. False if the storage had no entries available; call again
+   * when it has.
+   */
   more: boolean
 }
 
@@ -286,14 +314,14 @@ export interface PeerStatus {
   state: ProgressState
   match: number
   next: number
-  /** Of the snapshot that it is sent, in state snapshot; else 0. */
+  /** The index of the snapshot being sent in state `snapshot`; otherwise 0. */
   snapshotIndex: number
-  /** It is sent a snapshot, or was and has not been sent all that has come since: entries that it needs again. */
+  /** Whether the peer is receiving a snapshot or still needs entries that were appended since. */
   catchesUp: boolean
   active: boolean
   /**
-   * It denies what it once said to have on disk: its disk lost writes. Where that lasts it must be replaced, under a new
-   * id. A late message may say so for a moment.
+   * Whether the peer rejects entries that it had acknowledged, which means that its disk lost writes. If this persists,
+   * it must be replaced under a new id. A delayed message can set it briefly.
    */
   lost: boolean
 }
@@ -301,7 +329,7 @@ export interface PeerStatus {
 export interface Status extends Leadership {
   id: ReplicaId
   commit: number
-  /** Last index handed out in `committed`. */
+  /** The last index returned in {@link Ready.committed}. */
   applied: number
   lastIndex: number
   /** Last index of this log that is on disk. */

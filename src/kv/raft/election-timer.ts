@@ -2,8 +2,8 @@ import type { Random } from '../../base/clock.ts'
 import type { RaftLimits } from './options.ts'
 
 /**
- * When to give a leader up. The timeout is drawn anew each time, so that two candidates seldom meet twice; a suspicion
- * shortens it until the leader is heard again.
+ * The election timer. The timeout is randomized on each reset, so that split votes rarely repeat. Suspecting the leader
+ * shortens it until a message from the leader arrives.
  *
  * Source: Ongaro, thesis, 3.4 and 9.3.
  */
@@ -26,7 +26,10 @@ export class ElectionTimer {
     this.#timeoutTicks = this.#limits.electionTicks + this.#random.below(this.#limits.electionTicks)
   }
 
-  /** A campaign begins. Where the leader's host is suspected, the next one follows soon, should nobody win this one. */
+  /**
+   * Resets the timer for a campaign. If the leader is suspected, the timeout stays short, so that a failed election is
+   * retried soon.
+   */
   campaign(): void {
     const suspected = this.#suspected
     this.reset()
@@ -49,12 +52,12 @@ export class ElectionTimer {
     this.#suspected = true
   }
 
-  /** True when the time is up. */
+  /** Advances the timer. Returns true if it has expired. */
   tick(): boolean {
     return ++this.#elapsedTicks >= this.#timeoutTicks
   }
 
-  /** The leader was heard so recently that nobody should campaign. */
+  /** Whether the leader was in contact so recently that no replica should campaign. */
   get leaderHeard(): boolean {
     return !this.#suspected && this.#elapsedTicks < this.#limits.electionTicks
   }

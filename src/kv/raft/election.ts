@@ -3,14 +3,14 @@ import type { Outcome, Quorum } from './quorum.ts'
 import type { Replica } from './state.ts'
 
 /**
- * One try to be elected. A pre-vote asks who would vote, and changes nobody's term: a replica that cannot win, since it
- * was away or removed, disturbs nobody.
+ * One election or pre-vote round. A pre-vote changes no term, so a replica that cannot win, because it was offline or
+ * removed, does not disrupt the group.
  *
  * Source: Ongaro, thesis, 9.6.
  */
 export class Campaign {
   readonly pre: boolean
-  /** The term that it wants to lead. */
+  /** The term that the candidate wants to lead. */
   readonly term: number
   readonly transfer: boolean
   readonly #votes = new Map<ReplicaId, boolean>()
@@ -21,7 +21,7 @@ export class Campaign {
     this.transfer = transfer
   }
 
-  /** The first answer of each counts. */
+  /** Records a vote. Only the first response from each voter counts. */
   record(from: ReplicaId, granted: boolean): void {
     if (!this.#votes.has(from)) this.#votes.set(from, granted)
   }
@@ -36,8 +36,8 @@ export class Campaign {
 }
 
 /**
- * The wish for votes itself waits for the disk: a candidate that forgot its term in a crash, and with it the end of its
- * log, could otherwise use votes that were given to the longer log.
+ * Sends vote requests to all voters. A real request waits until the candidate's state is on disk. Otherwise a candidate
+ * that lost its term and log tail in a crash could use votes that were granted for the longer log.
  */
 export function requestVotes(replica: Replica, { pre, term, transfer }: Campaign): void {
   const { id: from, log, membership, out } = replica
@@ -51,21 +51,27 @@ export function requestVotes(replica: Replica, { pre, term, transfer }: Campaign
   }
 }
 
-/** Where a leader is heard, only that leader's own wish can be behind a campaign. Source: thesis, 4.2.3. */
+/**
+ * Whether to consider a vote request. A replica with a live leader considers it only for a leadership transfer. Source:
+ * thesis, 4.2.3.
+ */
 export function isHeeded(replica: Replica, request: VoteRequest): boolean {
   return request.term >= replica.term && (request.transfer || !replica.hearsLeader)
 }
 
-/** Tells a pre-candidate at once; a candidate will hear from the leader. */
+/** Rejects a pre-vote immediately. A real candidate gets no response, because the leader will contact it. */
 export function refuseVote(replica: Replica, request: VoteRequest): void {
   if (request.pre) answer(replica, request, false)
 }
 
-/** Gives the vote, once in a term, to a log that holds at least as much. Source: Raft paper, 5.2 and 5.4.1. */
+/**
+ * Grants at most one vote per term, to a candidate whose log is at least as up to date. Source: Raft paper, 5.2 and
+ * 5.4.1.
+ */
 export function answerVote(replica: Replica, request: VoteRequest): void {
   const free = replica.vote === request.from || (replica.vote === null && replica.leader === null)
   const mayVote = free || request.term > replica.term
-  const granted = mayVote && holdsEnough(replica, request)
+  const granted = mayVote && isCandidateUpToDate(replica, request)
   if (granted && !request.pre) {
     replica.vote = request.from
     replica.timer.reset()
@@ -74,22 +80,25 @@ export function answerVote(replica: Replica, request: VoteRequest): void {
 }
 
 /**
- * Whether a replica that asks who would vote leaves the term to another one that asks at the same time: to the longer log, else to
- * the lower id. Else each would say yes to the other and then vote for itself, and two that are left of three would have to begin again.
+ * Whether a pre-candidate yields to a simultaneous rival. The longer log wins, then the lower id. Otherwise the two
+ * survivors of three replicas would grant each other's pre-vote, each vote for itself, and split the vote.
  */
 export function givesWay(replica: Replica, rival: VoteRequest): boolean {
   const { id, term, log } = replica
-  if (rival.term <= term || !holdsEnough(replica, rival)) return false
+  if (rival.term <= term || !isCandidateUpToDate(replica, rival)) return false
   return rival.from < id || rival.lastTerm > log.lastTerm || rival.lastIndex > log.lastIndex
 }
 
-/** At least what this replica has, or had before it was emptied. Source: Raft paper, 5.4.1. */
-function holdsEnough({ log, floor }: Replica, { lastIndex, lastTerm }: VoteRequest): boolean {
+/**
+ * Whether the candidate's log is at least as up to date as this replica's, also counting the log it had before it was
+ * cleared for a snapshot. Source: Raft paper, 5.4.1.
+ */
+function isCandidateUpToDate({ log, floor }: Replica, { lastIndex, lastTerm }: VoteRequest): boolean {
   const aboveFloor = lastTerm > floor.term || (lastTerm === floor.term && lastIndex >= floor.index)
   return aboveFloor && log.isUpToDate(lastIndex, lastTerm)
 }
 
-/** The answer to a pre-vote promises nothing; one to a vote waits for the disk. */
+/** Sends a vote response. A pre-vote response goes immediately; a real one waits until the vote is on disk. */
 function answer(replica: Replica, { from: to, term, pre }: VoteRequest, granted: boolean): void {
   const { id: from, out, term: own } = replica
   const what = { term: granted ? term : own, pre, granted }
@@ -98,9 +107,7 @@ function answer(replica: Replica, { from: to, term, pre }: VoteRequest, granted:
   else out.promise(answer)
 }
 
-/**
- * What another replica knows to be committed is so here too, where the logs agree on it. True where that is news.
- */
+/** Adopts another replica's commit index if the logs match at that index. Returns true if the commit index advanced. */
 export function learnCommit(
   { log }: Replica,
   { commit, commitTerm }: Pick<VoteRequest, 'commit' | 'commitTerm'>,
@@ -111,15 +118,17 @@ export function learnCommit(
 }
 
 /**
- * Tells a leader that knows less of it what is committed: an emptied replica takes no snapshot before its floor, and where
- * the leader needs it for a majority it could not commit that far alone.
+ * Reports this replica's floor to the leader as committed. A replica cleared for a snapshot accepts no snapshot before
+ * its floor, and a leader that needs it for a quorum could not commit that far by itself.
  */
 export function tellFloor(replica: Replica, to: ReplicaId): void {
   const { id: from, out, term } = replica
   out.send({ type: 'vote-answer', from, to, term, pre: false, granted: false, ...committed(replica) })
 }
 
-/** What a replica was emptied for was the state after a committed entry. */
+/**
+ * Returns the highest known committed position. The floor counts, because a snapshot contains only committed entries.
+ */
 function committed({ log, floor }: Replica): { commit: number; commitTerm: number } {
   if (floor.index > log.commit) return { commit: floor.index, commitTerm: floor.term }
   return { commit: log.commit, commitTerm: log.term(log.commit) ?? 0 }

@@ -3,7 +3,7 @@ import type { AppendMessage, HeartbeatMessage, SnapshotMessage } from './contrac
 import { tellFloor } from './election.ts'
 import type { Replica } from './state.ts'
 
-/** Entries from the leader. The answer says what is on the disk, so it waits for it. */
+/** Handles an append from the leader. The acknowledgement is sent once the entries are on disk. */
 export function takeAppend(replica: Replica, message: AppendMessage): void {
   const { log } = replica
   const { previousIndex, previousTerm, entries } = message
@@ -20,7 +20,7 @@ export function takeAppend(replica: Replica, message: AppendMessage): void {
   accept(replica, message.from, last)
 }
 
-/** Answers at once, since it only says who leads; to an invitation to sleep it answers where it cannot follow it. */
+/** Handles a heartbeat. The response needs no disk write and is sent immediately, unless the replica quiesces. */
 export function takeHeartbeat(replica: Replica, message: HeartbeatMessage): void {
   const { log, id, term } = replica
   if (message.commit <= log.lastIndex) log.commitTo(message.commit)
@@ -30,7 +30,9 @@ export function takeHeartbeat(replica: Replica, message: HeartbeatMessage): void
   replica.out.send({ type: 'heartbeat-answer', from: id, to: message.from, term, round: message.round })
 }
 
-/** A snapshot whose data the host holds ready. It is taken only where the log does not have what it stands for. */
+/**
+ * Handles a snapshot whose data the driver has ready. It is installed only if the log lacks the snapshot's last entry.
+ */
 export function takeSnapshot(replica: Replica, message: SnapshotMessage): void {
   const { log, floor } = replica
   const { snapshot } = message
@@ -45,7 +47,7 @@ export function takeSnapshot(replica: Replica, message: SnapshotMessage): void {
   accept(replica, message.from, log.commit)
 }
 
-/** To whoever leads, or campaigns, in a term that is over: the answer tells the new term. */
+/** Rejects a message from an earlier term, so that the sender learns the current term. */
 export function refuseOld(replica: Replica, to: number): void {
   const { id, term } = replica
   const nothing = { accepted: false, index: 0, hintIndex: 0, hintTerm: 0 }
@@ -66,7 +68,7 @@ function accept(replica: Replica, to: number, index: number): void {
   })
 }
 
-/** The leader takes it for stored here: this replica was emptied meanwhile, which the leader must know. */
+/** Notifies a leader whose commit index assumes entries here that this replica has been cleared for a snapshot. */
 function answerEmpty(replica: Replica, { from: to, commit: index }: HeartbeatMessage): void {
   const { id: from, term, log } = replica
   if (log.lastIndex > 0) return
@@ -74,7 +76,10 @@ function answerEmpty(replica: Replica, { from: to, commit: index }: HeartbeatMes
   replica.out.promise({ type: 'append-answer', from, to, term, accepted: false, index, ...hint })
 }
 
-/** The hint skips a whole term of entries that cannot agree. Source: Raft paper, end of 5.3. */
+/**
+ * Rejects an append, with a hint that lets the leader skip a whole term of conflicting entries. Source: Raft paper, end
+ * of 5.3.
+ */
 function refuse(replica: Replica, message: AppendMessage): void {
   const { id, term, log, floor } = replica
   if (floor.index > Math.max(message.commit, log.commit)) tellFloor(replica, message.from)
@@ -91,7 +96,10 @@ function refuse(replica: Replica, message: AppendMessage): void {
   })
 }
 
-/** From the wire, so not asserted: an append that is not one run of entries is dropped. */
+/**
+ * Whether the entries have consecutive indexes and valid terms. This is network input, so a bad append is dropped
+ * rather than asserted.
+ */
 function inSequence({ previousIndex, previousTerm, term, entries }: AppendMessage): boolean {
   let before = previousTerm
   for (let at = 0; at < entries.length; at++) {

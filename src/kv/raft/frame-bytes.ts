@@ -3,13 +3,13 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 
 const BEGIN_BYTES = 1024
-/** A buffer that is used again is no larger than that. */
+/** Maximum size of a buffer that is kept for reuse. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024
-/** Most bytes of an integer below 2^53. */
+/** Maximum varint length of an integer below 2^53. */
 const VARINT_BYTES_MAX = 8
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-/** Builds a frame in one buffer that grows by doubling. Plain loops: every message between stores passes here. */
+/** Builds a frame in a buffer that doubles as needed. Hot path: every message between stores is encoded here. */
 export class FrameBytes {
   readonly #beginBytes: number
   #bytes: Buffer
@@ -25,9 +25,9 @@ export class FrameBytes {
     this.#bytes[this.length++] = value
   }
 
-  /** An integer in [0, 2^53): seven bits a byte, the lowest first. */
+  /** Writes an integer in [0, 2^53), seven bits per byte, least significant first. */
   varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, 'A frame holds whole numbers from 0 on')
+    assert(Number.isSafeInteger(value) && value >= 0, 'A varint must be a non-negative safe integer')
     this.#reserve(VARINT_BYTES_MAX)
     let rest = value
     while (rest >= 128) {
@@ -37,7 +37,7 @@ export class FrameBytes {
     this.#bytes[this.length++] = rest
   }
 
-  /** With its length in front. */
+  /** Writes length-prefixed bytes. */
   data(value: Uint8Array): void {
     this.varint(value.length)
     this.#reserve(value.length)
@@ -45,7 +45,7 @@ export class FrameBytes {
     this.length += value.length
   }
 
-  /** With its length in front. */
+  /** Writes a length-prefixed UTF-8 string. */
   text(value: string): void {
     const bytes = Buffer.byteLength(value)
     this.varint(bytes)
@@ -53,18 +53,18 @@ export class FrameBytes {
     this.length += this.#bytes.write(value, this.length, bytes)
   }
 
-  /** Begins anew in the same buffer: what {@link written} gave is not valid any more. */
+  /** Starts a new frame in the same buffer. This invalidates views returned by {@link written}. */
   clear(): void {
     if (this.#bytes.length > KEPT_BYTES_MAX) this.#bytes = Buffer.allocUnsafe(this.#beginBytes)
     this.length = 0
   }
 
-  /** A view. */
+  /** A view of the bytes written so far. */
   get written(): Uint8Array {
     return this.#bytes.subarray(0, this.length)
   }
 
-  /** What was written; the next frame begins in a new buffer. */
+  /** Returns the frame and starts the next one in a new buffer. */
   take(): Uint8Array {
     const taken = this.#bytes.subarray(0, this.length)
     this.#bytes = Buffer.allocUnsafe(this.#beginBytes)
@@ -80,13 +80,15 @@ export class FrameBytes {
   }
 }
 
-/** The reverse of {@link FrameBytes}: views into the frame, and a BrokerError where it is malformed. */
+/**
+ * Decodes the output of {@link FrameBytes}. Returns views into the frame, and throws a BrokerError if it is malformed.
+ */
 export class FrameCursor {
   readonly #bytes: Uint8Array
   readonly #what: string
   #at = 0
 
-  /** @param what it is, for errors: "a frame of raft messages" */
+  /** @param what names the data in error messages, for example "a frame of raft messages" */
   constructor(bytes: Uint8Array, what: string) {
     this.#bytes = bytes
     this.#what = what
@@ -98,7 +100,7 @@ export class FrameCursor {
 
   u8(): number {
     const value = this.#bytes[this.#at++]
-    if (value === undefined) throw this.malformed('it ends too early')
+    if (value === undefined) throw this.malformed('unexpected end of data')
     return value
   }
 
@@ -119,22 +121,22 @@ export class FrameCursor {
     throw this.malformed('a number is too large')
   }
 
-  /** At least 1. */
+  /** Reads a varint that must be at least 1. */
   positive(): number {
     const value = this.varint()
-    if (value === 0) throw this.malformed('a number is 0 that must not be')
+    if (value === 0) throw this.malformed('expected a positive number, found 0')
     return value
   }
 
   flag(): boolean {
     const value = this.u8()
-    if (value > 1) throw this.malformed(`${value} is neither yes nor no`)
+    if (value > 1) throw this.malformed(`${value} is not a boolean`)
     return value === 1
   }
 
   data(): Uint8Array {
     const end = this.varint() + this.#at
-    if (end > this.#bytes.length) throw this.malformed('it ends too early')
+    if (end > this.#bytes.length) throw this.malformed('unexpected end of data')
     const value = this.#bytes.subarray(this.#at, end)
     this.#at = end
     return value

@@ -17,14 +17,14 @@ import type { Replica } from './state.ts'
 import { Transfer } from './transfer.ts'
 
 const NO_BYTES = new Uint8Array(0)
-/** A write that takes that many election timeouts may never end. */
+/** A write that takes this many election timeouts is considered hung. */
 const HANGING_TIMEOUTS = 5
 const LEAVE_JOINT: ConfigChange = { members: [], leave: 'auto' }
 
 /**
- * A replica's time as leader of one term: everything that is lost with the leadership lives here and nowhere else.
+ * The leader's state for one term. Everything that is discarded on stepping down lives here.
  *
- * Source: Raft paper, 5.3 and 5.4.2 (which entries it may count); thesis, 6.2 (stepping down without a majority).
+ * Source: Raft paper, 5.3 and 5.4.2 (commit rule); thesis, 6.2 (stepping down without a quorum).
  */
 export class Leader {
   readonly #replica: Replica
@@ -32,13 +32,16 @@ export class Leader {
   readonly #reads = new ReadIndex()
   readonly #transfer: Transfer
   readonly #idleness: Idleness
-  /** Of own entries that were not handed out as committed. */
+  /** The size of this term's entries that have not yet been returned as committed. */
   #uncommittedBytes = 0
-  /** The next change of the configuration must wait until this is applied: the last change, or the term's first entry. */
+  /**
+   * The index that must be applied before the next configuration change: the previous change, or the term's first
+   * entry.
+   */
   #configIndex: number
   #heartbeatTicks = 0
-  /** A handover was tried because of the slow disk. */
-  #handedOver = false
+  /** Whether a leadership transfer was attempted because the local disk is slow. */
+  #triedTransfer = false
 
   constructor(replica: Replica) {
     const { limits } = replica
@@ -53,14 +56,14 @@ export class Leader {
     return this.#transfer.to
   }
 
-  /** False when it must step down. */
+  /** Advances time by one tick. Returns false if the leader must step down. */
   tick(): boolean {
     const { limits } = this.#replica
     this.#idleness.tick()
     this.#replication.tick()
     this.#transfer.tick()
-    if (!this.#replication.hasActiveQuorum() || !this.#diskBearable()) return false
-    if (++this.#heartbeatTicks >= limits.heartbeatTicks) this.#beat()
+    if (!this.#replication.hasActiveQuorum() || !this.#checkDisk()) return false
+    if (++this.#heartbeatTicks >= limits.heartbeatTicks) this.#broadcastHeartbeat()
     return true
   }
 
@@ -74,7 +77,7 @@ export class Leader {
       case 'read':
         return this.#read(input.context)
       case 'transfer':
-        return this.#handOver(input.to, input.context)
+        return this.#startTransfer(input.to, input.context)
       default:
         return unreachable(input)
     }
@@ -84,10 +87,10 @@ export class Leader {
     this.#idleness.leaseHeld = held
   }
 
-  /** Somebody asked for a sign of life, or the group wakes up. */
+  /** Sends an immediate heartbeat to one replica that asked for it, or to all (null) when the group wakes up. */
   showLife(to: ReplicaId | null): void {
     if (to !== null) this.#replication.heartbeatTo(to, this.#reads.round)
-    else this.#beat()
+    else this.#broadcastHeartbeat()
   }
 
   wake(): void {
@@ -112,7 +115,7 @@ export class Leader {
     if (peers.has(from) && index <= this.#replica.log.lastIndex) receipts.take(from, index)
   }
 
-  /** See {@link Ready.received}. Its own log counts as soon as an entry is in it. */
+  /** Computes {@link Ready.received}. The leader's own entries count as soon as they are appended. */
   received(): number {
     const { receipts } = this.#replication
     if (!receipts.waits) return 0
@@ -126,7 +129,7 @@ export class Leader {
     this.#grantReads()
   }
 
-  /** More is on somebody's disk, perhaps on a majority's. */
+  /** Advances the commit index if a quorum has now persisted more entries. */
   stored(): void {
     const { log, membership } = this.#replica
     const index = membership.quorum.agreed((id) => this.#replication.match(id))
@@ -136,12 +139,15 @@ export class Leader {
     }
   }
 
-  /** An entry of an older term is committed only by one of this term after it: the paper's figure 8. */
+  /** Only an entry of the current term may be committed by counting replicas (Raft paper, figure 8). */
   mayCommit(index: number): boolean {
     return this.#replica.log.matches(index, this.#replica.term)
   }
 
-  /** Only with an entry of its own term committed it knows all that the leaders before it have committed. */
+  /**
+   * Whether an entry of this term is committed. Only then does the leader know everything that earlier leaders
+   * committed.
+   */
   knowsCommit(): boolean {
     return this.#replica.log.matches(this.#replica.log.commit, this.#replica.term)
   }
@@ -150,19 +156,19 @@ export class Leader {
     for (const entry of entries) if (entry.term === this.#replica.term) this.#uncommittedBytes -= entryBytes(entry)
   }
 
-  /** The configuration has changed. False where this replica is no voter of it, and must step down. */
+  /** Handles a configuration change. Returns false if this replica is no longer a voter and must step down. */
   configured(): boolean {
     const { id, membership } = this.#replica
-    // The last that whoever is removed hears: so it may know.
+    // Send the commit index before dropping removed replicas, so that they can learn of their removal.
     this.#replication.flush()
     this.#replication.configure()
     const { to } = this.#transfer
-    if (to !== null && !membership.staysVoter(to)) this.#transfer.stop('it is no voter any more')
+    if (to !== null && !membership.staysVoter(to)) this.#transfer.stop('it is no longer a voter')
     if (membership.isVoter(id)) {
       this.stored()
       return true
     }
-    this.#sayFarewell()
+    this.#handOffAfterRemoval()
     return false
   }
 
@@ -170,24 +176,29 @@ export class Leader {
     return this.#replication.hasNews()
   }
 
-  /** Sends what all inputs since the last Ready have brought; `keepsNews`: but for news of the commit index alone. */
-  flush(keepsNews: boolean): void {
+  /**
+   * Sends the messages for all inputs since the last Ready. `deferCommitBroadcast` skips appends that carry only the
+   * commit index.
+   */
+  flush(deferCommitBroadcast: boolean): void {
     const { log, membership } = this.#replica
     if (membership.state.autoLeave && log.applied >= this.#configIndex) {
       this.#configIndex = this.#push('config', NO_BYTES, LEAVE_JOINT)
     }
     if (this.knowsCommit() && this.#reads.begin(log.commit)) {
-      this.#beat()
+      this.#broadcastHeartbeat()
       this.#grantReads()
     }
-    this.#replication.flush(keepsNews)
+    this.#replication.flush(deferCommitBroadcast)
     this.#completeTransfer()
   }
 
-  /** The leadership is lost. */
+  /** Fails all pending reads when the leader steps down. */
   abandon(): void {
     const { out } = this.#replica
-    this.#reads.abandon((context) => out.refuse(context, 'NOT_LEADER', 'Cannot read: this replica leads no more'))
+    this.#reads.abandon((context) =>
+      out.refuse(context, 'NOT_LEADER', 'Cannot read: this replica is no longer the leader'),
+    )
   }
 
   peers(): PeerStatus[] {
@@ -199,7 +210,7 @@ export class Leader {
     if (this.#refusesInTransfer(context)) return
     const waiting = Math.max(this.#uncommittedBytes, log.unpersistedBytes)
     if (waiting > 0 && waiting + data.length > limits.uncommittedBytesMax) {
-      out.refuse(context, 'OVERLOADED', `Cannot propose: ${waiting} bytes wait for disks, try again later`)
+      out.refuse(context, 'OVERLOADED', `Cannot propose: ${waiting} bytes are waiting to be persisted; try again later`)
       return
     }
     const index = this.#push('command', data, null)
@@ -226,13 +237,13 @@ export class Leader {
   #read(context: number): void {
     const { out, limits } = this.#replica
     if (this.#reads.count < limits.readsMax) this.#reads.request(context)
-    else out.refuse(context, 'OVERLOADED', `Cannot read: ${this.#reads.count} reads wait for a majority`)
+    else out.refuse(context, 'OVERLOADED', `Cannot read: ${this.#reads.count} reads are already waiting for a quorum`)
   }
 
-  #handOver(to: ReplicaId, context: number): void {
+  #startTransfer(to: ReplicaId, context: number): void {
     const { id, membership, out } = this.#replica
     if (to !== id && membership.staysVoter(to)) this.#transfer.start(to, context)
-    else out.refuse(context, 'INVALID_ARGUMENT', `Cannot hand over to replica ${to}: it is not another voter`)
+    else out.refuse(context, 'INVALID_ARGUMENT', `Cannot transfer leadership to replica ${to}: it is not another voter`)
   }
 
   #push(type: Entry['type'], data: Uint8Array, change: ConfigChange | null): number {
@@ -246,7 +257,7 @@ export class Leader {
   #refusesInTransfer(context: number): boolean {
     const { to } = this.#transfer
     if (to === null) return false
-    this.#replica.out.refuse(context, 'NOT_LEADER', `Cannot propose: the leadership is being handed to replica ${to}`)
+    this.#replica.out.refuse(context, 'NOT_LEADER', `Cannot propose: leadership is being transferred to replica ${to}`)
     return true
   }
 
@@ -256,33 +267,34 @@ export class Leader {
     this.#reads.confirm(round, (context, index) => out.grant(context, index))
   }
 
-  #beat(): void {
+  #broadcastHeartbeat(): void {
     this.#heartbeatTicks = 0
-    const sleeps = this.#maySleep()
-    this.#replication.heartbeat(this.#reads.round, sleeps)
-    this.#replica.quiescent = sleeps
+    const quiesce = this.#mayQuiesce()
+    this.#replication.heartbeat(this.#reads.round, quiesce)
+    this.#replica.quiescent = quiesce
   }
 
-  #maySleep(): boolean {
+  #mayQuiesce(): boolean {
     const busy = this.#reads.count > 0 || this.#transfer.to !== null || this.#replica.membership.joint
     return this.#idleness.isLong && !busy && this.#replication.isSettled()
   }
 
   /**
-   * A leader whose own disk is slow hands over to whoever has a fast one, and where that does not succeed in time, steps
-   * down. Where all are slow it leads on: votes would have to wait for the same disks. One that hangs for good must go.
+   * Returns false if the leader must step down because of its disk. A leader with a slow disk transfers leadership to a
+   * voter with a fast one, and steps down if that times out. If all disks are slow it stays leader, because an election
+   * would wait for the same disks. A leader whose disk hangs always gives up leadership.
    */
-  #diskBearable(): boolean {
+  #checkDisk(): boolean {
     const { diskStalled, writes, limits } = this.#replica
     if (!diskStalled) {
-      this.#handedOver = false
+      this.#triedTransfer = false
       return true
     }
     if (this.#transfer.to !== null) return true
     const hangs = writes.oldestTicks >= HANGING_TIMEOUTS * limits.electionTicks
-    const successor = this.#handedOver ? null : this.#replication.successor(!hangs)
-    if (successor === null) return !this.#handedOver && !hangs
-    this.#handedOver = true
+    const successor = this.#triedTransfer ? null : this.#replication.successor(!hangs)
+    if (successor === null) return !this.#triedTransfer && !hangs
+    this.#triedTransfer = true
     this.#transfer.start(successor)
     return true
   }
@@ -290,18 +302,21 @@ export class Leader {
   #completeTransfer(): void {
     const { to } = this.#transfer
     if (to === null) return
-    if (this.#transfer.isDue(this.#replication.match(to), this.#replica.log.lastIndex)) this.#letCampaign(to)
+    if (this.#transfer.isDue(this.#replication.match(to), this.#replica.log.lastIndex)) this.#sendTimeoutNow(to)
   }
 
-  /** The others learn what is committed from it, and do not wait for a timeout to elect. */
-  #sayFarewell(): void {
+  /**
+   * Called by a removed leader. Sends the final commit index and asks an up-to-date voter to campaign without waiting
+   * for a timeout.
+   */
+  #handOffAfterRemoval(): void {
     const { log } = this.#replica
     this.#replication.flush()
     const successor = this.#replication.successor()
-    if (successor !== null && this.#replication.match(successor) === log.lastIndex) this.#letCampaign(successor)
+    if (successor !== null && this.#replication.match(successor) === log.lastIndex) this.#sendTimeoutNow(successor)
   }
 
-  #letCampaign(to: ReplicaId): void {
+  #sendTimeoutNow(to: ReplicaId): void {
     const { id: from, term, out } = this.#replica
     out.send({ type: 'timeout-now', from, to, term })
   }

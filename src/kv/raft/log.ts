@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import type { Entry, LogStorage, Persisted, SnapshotMeta } from './contract.ts'
 
-/** What an entry counts besides its data, in bytes. */
+/** Bytes counted per entry in addition to its data. */
 const ENTRY_OVERHEAD_BYTES = 32
 const NONE: readonly Entry[] = []
 
@@ -10,33 +10,33 @@ export function entryBytes(entry: Entry): number {
 }
 
 /**
- * The log as this replica sees it: what its disk is known to hold, and above that the entries in memory that are still
- * to be written, or are being written.
+ * The replica's view of the log: the entries known to be on disk, followed by the in-memory entries that are being
+ * written or have yet to be. `issued` is the last index returned in a Ready for writing.
  *
- *     first ... persisted | offset ... handed ... last        commit and applied are anywhere
+ *     first ... persisted | offset ... issued ... last        commit and applied can be in either part
  *           on disk       |        in memory
  *
- * A report of a finished write is believed only if nothing that was handed out has been replaced since: the same index
- * may get its old term back (from a later leader) while the disk still has to pass through what was between.
+ * A write completion is ignored if any issued entry has been replaced since. Comparing terms is not enough: a later
+ * leader can restore an index's old term while the disk has yet to perform the writes in between.
  */
 export class RaftLog {
   commit: number
-  /** Last index handed out to be applied. */
+  /** The last index returned in a Ready for applying. */
   applied: number
   readonly #storage: LogStorage
   #entries: Entry[] = []
   #offset: number
   #bytes = 0
   #persisted: number
-  /** Last index handed out to be written. */
-  #handed: number
-  /** Number of the last write that was handed out. */
+  /** The last index returned in a Ready for writing. */
+  #issued: number
+  /** The number of the last write issued. */
   #write = 0
-  /** Reports of writes up to this number are of a log that has been replaced. */
+  /** Completions of writes up to this number are ignored, because their entries have been replaced. */
   #barrier = 0
-  /** To be installed; the storage does not know it yet. */
+  /** A snapshot that is being installed and is not in the storage yet. */
   #snapshot: SnapshotMeta | null = null
-  #snapshotHanded = false
+  #snapshotIssued = false
 
   constructor(storage: LogStorage, commit: number, applied: number) {
     const last = storage.lastIndex()
@@ -45,12 +45,12 @@ export class RaftLog {
     this.applied = applied
     this.#offset = last + 1
     this.#persisted = last
-    this.#handed = last
-    assert(this.commit <= last, `The log ends at ${last}, before what was committed, ${this.commit}`)
-    assert(applied >= storage.firstIndex() - 1, `The log begins after ${applied}, the last index that was applied`)
+    this.#issued = last
+    assert(this.commit <= last, `The log ends at ${last}, before the commit index ${this.commit}`)
+    assert(applied >= storage.firstIndex() - 1, `The log starts after the applied index ${applied}`)
   }
 
-  /** Of what the disk holds; not asked for while a snapshot is being installed. */
+  /** The first index in the storage. Must not be used while a snapshot is being installed. */
   get firstIndex(): number {
     return this.#storage.firstIndex()
   }
@@ -68,17 +68,17 @@ export class RaftLog {
     return this.#persisted
   }
 
-  /** Of entries that are not known to be on disk. */
+  /** The size of the entries not yet known to be on disk. */
   get unpersistedBytes(): number {
     return this.#bytes
   }
 
-  /** A snapshot is being installed: until then nothing can be applied. */
+  /** Whether a snapshot is being installed. No entry can be applied meanwhile. */
   get installing(): boolean {
     return this.#snapshot !== null
   }
 
-  /** Null where compacted away, or beyond the end. */
+  /** Returns the term at `index`, or null if that index is compacted or past the end. */
   term(index: number): number | null {
     if (index >= this.#offset) return this.#entries[index - this.#offset]?.term ?? null
     if (this.#snapshot !== null) return index === this.#snapshot.index ? this.#snapshot.term : null
@@ -89,7 +89,7 @@ export class RaftLog {
     return this.term(index) === term
   }
 
-  /** Whether a log that ends so holds at least as much as this one. Source: Raft paper, 5.4.1. */
+  /** Whether a log with this last index and term is at least as up to date as this one. Source: Raft paper, 5.4.1. */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex)
   }
@@ -104,7 +104,10 @@ export class RaftLog {
     this.#bytes += entryBytes(entry)
   }
 
-  /** Takes over a leader's entries, which follow on a place where the logs agree. Gives the last index of them. */
+  /**
+   * Appends a leader's entries after a matching `previousIndex`, replacing conflicts. Returns the index of the last of
+   * them.
+   */
   extend(previousIndex: number, entries: readonly Entry[]): number {
     let at = 0
     while (at < entries.length && this.matches(entries[at]!.index, entries[at]!.term)) at++
@@ -115,7 +118,10 @@ export class RaftLog {
     return previousIndex + entries.length
   }
 
-  /** The last index <= `index` whose term is not above `term`, and that term; 0 where it was compacted away. */
+  /**
+   * Returns the last position at or before `index` whose term is at most `term`. The returned term is 0 if that entry
+   * is compacted.
+   */
   lastNotAbove(index: number, term: number): { index: number; term: number } {
     for (let at = Math.min(index, this.lastIndex); ; at--) {
       const own = this.term(at)
@@ -123,7 +129,10 @@ export class RaftLog {
     }
   }
 
-  /** From `lo` up to `hi` inclusive: at least one, then up to `bytesMax`; none where they are not at hand. */
+  /**
+   * Returns the entries from `lo` to `hi` inclusive, limited to `bytesMax` but at least one. Empty if the storage has
+   * none available.
+   */
   slice(lo: number, hi: number, bytesMax: number): readonly Entry[] {
     if (lo > hi) return NONE
     if (lo >= this.#offset) return this.#inMemory(lo, hi, bytesMax)
@@ -151,14 +160,14 @@ export class RaftLog {
     return entries
   }
 
-  /** Replaces everything by a snapshot, to be installed. */
+  /** Replaces the whole log with a snapshot that is yet to be installed. */
   restore(snapshot: SnapshotMeta): void {
     this.#snapshot = snapshot
-    this.#snapshotHanded = false
+    this.#snapshotIssued = false
     this.#entries = []
     this.#bytes = 0
     this.#offset = snapshot.index + 1
-    this.#handed = snapshot.index
+    this.#issued = snapshot.index
     this.#persisted = 0
     this.#barrier = this.#write
     this.commit = snapshot.index
@@ -166,25 +175,25 @@ export class RaftLog {
   }
 
   takeSnapshot(): SnapshotMeta | null {
-    if (this.#snapshotHanded) return null
-    this.#snapshotHanded = this.#snapshot !== null
+    if (this.#snapshotIssued) return null
+    this.#snapshotIssued = this.#snapshot !== null
     return this.#snapshot
   }
 
   takeToWrite(): readonly Entry[] {
-    if (this.#handed === this.lastIndex) return NONE
-    const from = this.#handed + 1 - this.#offset
-    this.#handed = this.lastIndex
+    if (this.#issued === this.lastIndex) return NONE
+    const from = this.#issued + 1 - this.#offset
+    this.#issued = this.lastIndex
     return from === 0 ? this.#entries.slice() : this.#entries.slice(from)
   }
 
-  /** The report that the host gives back once all that was taken until now is on disk. */
+  /** Returns the report that the driver passes back once everything issued so far is on disk. */
   startWrite(hardTerm: number): Persisted {
-    const term = this.term(this.#handed) ?? 0
-    return { type: 'persisted', write: ++this.#write, index: this.#handed, term, hardTerm }
+    const term = this.term(this.#issued) ?? 0
+    return { type: 'persisted', write: ++this.#write, index: this.#issued, term, hardTerm }
   }
 
-  /** Believes a report, as far as it is about this log. */
+  /** Handles a write completion, unless its entries have been replaced since. */
   confirm(report: Persisted): void {
     if (!this.isCurrent(report)) return
     this.#snapshot = null
@@ -218,8 +227,8 @@ export class RaftLog {
     for (let at = keep; at < this.#entries.length; at++) this.#bytes -= entryBytes(this.#entries[at]!)
     this.#entries.length = Math.min(keep, this.#entries.length)
     this.#offset = Math.min(this.#offset, index)
-    if (index > this.#handed) return
-    this.#handed = index - 1
+    if (index > this.#issued) return
+    this.#issued = index - 1
     this.#persisted = Math.min(this.#persisted, index - 1)
     this.#barrier = this.#write
   }

@@ -34,24 +34,27 @@ import { Replica } from './state.ts'
  */
 export class RaftNode {
   readonly #replica: Replica
-  /** While it asks who would vote. */
+  /** The pre-vote in progress, if any. */
   #preVote: Campaign | null = null
-  /** While it asks for votes; also while it asks who would vote again, since votes may be on their way to slow disks. */
+  /**
+   * The election in progress, if any. It stays open during a new pre-vote, because slow disks may still deliver its
+   * votes.
+   */
   #campaign: Campaign | null = null
-  /** While the leader. */
+  /** The leader state, while this replica leads. */
   #leader: Leader | null = null
-  /** The leader has asked this replica to take over. */
-  #isHeir = false
+  /** Whether the leader has sent `timeout-now` to transfer leadership to this replica. */
+  #isTransferTarget = false
   #writtenState: HardState
-  #shownLeadership: Leadership
+  #reportedLeadership: Leadership
 
   constructor(options: RaftOptions) {
     this.#replica = new Replica(options)
     this.#writtenState = { ...options.hardState }
-    this.#shownLeadership = { role: 'follower', term: options.hardState.term, leader: null }
+    this.#reportedLeadership = { role: 'follower', term: options.hardState.term, leader: null }
   }
 
-  /** Asleep: it need not be ticked until there is another input. Ask after {@link ready}. */
+  /** Whether the group is quiesced, so that it needs no ticks until the next input. Read it after {@link ready}. */
   get quiescent(): boolean {
     return this.#replica.quiescent
   }
@@ -90,22 +93,24 @@ export class RaftNode {
     }
   }
 
-  /** Somebody lacks no entry, but the news that some are committed. */
+  /** Whether a follower has not yet been sent the current commit index. */
   get hasNews(): boolean {
     return this.#leader?.hasNews() ?? false
   }
 
   /**
-   * Takes the pending effects, in the order in which the host must perform them. `keepsNews`: who lacks nothing but the
-   * commit index is told by the next entries, by the next heartbeat, or once this is called without it.
+   * Takes the pending effects, in the order in which the driver must perform them.
+   *
+   * @param deferCommitBroadcast do not send the commit index by itself. Followers learn it from the next append or
+   * heartbeat, or after a call without this flag.
    */
-  ready(keepsNews = false): Ready {
+  ready(deferCommitBroadcast = false): Ready {
     const { log, limits, out } = this.#replica
     const committed = log.takeToApply(limits.committedBytesMax)
     this.#leader?.applied(committed)
     const configs = this.#applyConfigs(committed)
-    if (this.#isHeir && !log.hasToApply()) this.#takeOver()
-    this.#leader?.flush(keepsNews)
+    if (this.#isTransferTarget && !log.hasToApply()) this.#takeOver()
+    this.#leader?.flush(deferCommitBroadcast)
     const received = this.#leader?.received() ?? 0
     const snapshot = log.takeSnapshot()
     const entries = log.takeToWrite()
@@ -115,7 +120,7 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Where committed entries are not at hand the host calls again when they are.
+    // If the storage had no committed entries available, the driver calls again when it has.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -152,14 +157,17 @@ export class RaftNode {
     }
   }
 
-  /** As last handed out. A host that takes this replica down and empties it for a snapshot keeps term and vote. */
+  /**
+   * The hard state last returned in a Ready. A driver that clears this replica for a snapshot must keep the term and
+   * vote.
+   */
   get hardState(): HardState {
     return { ...this.#writtenState }
   }
 
   /**
-   * Whether a snapshot that is offered, by a leader of `term`, would bring anything. A host that takes one piece by
-   * piece asks before it empties the replica: only what this log does not have may cost what it has.
+   * Whether this replica needs the snapshot offered by the leader of `term`. A driver that streams snapshots must check
+   * this before it clears the replica, because the log may be discarded only for a snapshot that it does not cover.
    */
   wants(snapshot: SnapshotMeta, term: number): boolean {
     const { log, term: own, floor } = this.#replica
@@ -167,7 +175,7 @@ export class RaftNode {
     return !log.matches(snapshot.index, snapshot.term)
   }
 
-  /** What the leader knows of the others; empty elsewhere. */
+  /** Returns the replication progress of each peer on a leader, and an empty list on other replicas. */
   peers(): PeerStatus[] {
     return this.#leader?.peers() ?? []
   }
@@ -203,17 +211,20 @@ export class RaftNode {
     } else this.#leader.request(input)
   }
 
-  /** The leader, if it lives, is heard before the shortened timeout is over. */
+  /**
+   * Shortens the election timeout and asks the leader for a heartbeat. A live leader responds before the timeout
+   * expires.
+   */
   #suspect(id: ReplicaId): void {
     const { leader, role, timer } = this.#replica
     if (leader !== id || role === 'leader') return
     timer.suspect()
-    this.#askLeader()
+    this.#requestHeartbeat()
   }
 
   /**
-   * Any input ends the sleep, but for ticks and reports of writes, which bring nothing new, and the death of another than
-   * the leader: who has everything may be away.
+   * Wakes a quiesced group on any input except a tick, a write completion, or suspicion of a replica other than the
+   * leader. A follower may be down without harm, because it has the whole log.
    */
   #wake(input: Input): void {
     const replica = this.#replica
@@ -222,10 +233,10 @@ export class RaftNode {
     replica.quiescent = false
     this.#leader?.wake()
     if (this.#leader !== null) this.#leader.showLife(null)
-    else if (input.type !== 'message' || input.message.from !== replica.leader) this.#askLeader()
+    else if (input.type !== 'message' || input.message.from !== replica.leader) this.#requestHeartbeat()
   }
 
-  #askLeader(): void {
+  #requestHeartbeat(): void {
     const { id: from, leader: to, term, out } = this.#replica
     if (to !== null) out.send({ type: 'wake', from, to, term })
   }
@@ -248,8 +259,8 @@ export class RaftNode {
       case 'snapshot':
         return this.#takeFromLeader(message)
       case 'timeout-now':
-        // News of what is committed may have come with it, and must be applied before.
-        this.#isHeir = true
+        // Campaign in `ready`, because entries committed along with this message must be applied first.
+        this.#isTransferTarget = true
         return
       case 'vote-answer':
         return this.#takeVoteAnswer(message)
@@ -262,7 +273,7 @@ export class RaftNode {
       case 'wake':
         return this.#leader?.showLife(message.from)
       default:
-        // From the wire: a kind of message that this version does not know is no fault of ours.
+        // This is network input, so an unknown message type is ignored rather than asserted.
         return
     }
   }
@@ -278,7 +289,10 @@ export class RaftNode {
     else takeSnapshot(replica, message)
   }
 
-  /** A campaign among those who voted before the news might miss who votes after it: the next one comes soon. */
+  /**
+   * Adopts the commit index in a vote message. If it advances, the voter set may change, so a running campaign is
+   * abandoned and retried soon.
+   */
   #learnCommit(message: VoteRequest | VoteAnswer): void {
     const replica = this.#replica
     if (!learnCommit(replica, message) || (this.#campaign ?? this.#preVote) === null) return
@@ -289,17 +303,18 @@ export class RaftNode {
   #takeVoteRequest(request: VoteRequest): void {
     const replica = this.#replica
     if (!isHeeded(replica, request)) return refuseVote(replica, request)
-    // Its vote is on its way to the disk, and may decide: a new term would waste it, and could have the next no sooner.
+    // Ignore pre-votes while a vote is being written. That vote may decide the election, and one in a new term could
+    // not be persisted sooner.
     if (request.pre && replica.writes.hasVote) return
     if (request.term > replica.term && !request.pre) this.#becomeFollower(request.term, null)
     answerVote(replica, request)
-    if (request.pre && this.#preVote !== null) this.#meetRival(request, this.#preVote)
+    if (request.pre && this.#preVote !== null) this.#resolvePreVoteConflict(request, this.#preVote)
   }
 
-  #meetRival(rival: VoteRequest, own: Campaign): void {
+  #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (givesWay(this.#replica, rival)) this.#preVote = null
-    // It said no while it still believed in the leader, and would say yes now.
+    // The rival refused while it still had a leader. Now that it is campaigning itself, it would grant the pre-vote.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 
@@ -330,7 +345,7 @@ export class RaftNode {
   }
 
   #takeOver(): void {
-    this.#isHeir = false
+    this.#isTransferTarget = false
     this.#startCampaign(false, true)
   }
 
@@ -345,7 +360,7 @@ export class RaftNode {
     const replica = this.#replica
     this.#leader?.abandon()
     this.#leader = null
-    this.#isHeir = false
+    this.#isTransferTarget = false
     this.#endCampaign()
     replica.role = 'follower'
     replica.leader = leader
@@ -397,10 +412,10 @@ export class RaftNode {
 
   #takeLeadership(): Leadership | null {
     const { role, term, leader } = this.#replica
-    const shown = this.#shownLeadership
+    const shown = this.#reportedLeadership
     if (role === shown.role && term === shown.term && leader === shown.leader) return null
-    this.#shownLeadership = { role, term, leader }
-    return this.#shownLeadership
+    this.#reportedLeadership = { role, term, leader }
+    return this.#reportedLeadership
   }
 }
 

@@ -2,26 +2,26 @@ import { assert } from '../../base/assert.ts'
 import type { Random } from '../../base/clock.ts'
 import type { ConfState, HardState, LogStorage, ReplicaId } from './contract.ts'
 
-/** A tick is the host's unit of time; the figures below are meant for 100 ms. */
+/** Raft timing and size limits. The driver defines the length of a tick; the defaults assume 100 ms. */
 export interface RaftLimits {
-  /** Shortest election timeout, in ticks; the timeout is drawn anew from [electionTicks, 2 * electionTicks). */
+  /** Minimum election timeout in ticks. Each timeout is chosen randomly from [electionTicks, 2 * electionTicks). */
   electionTicks: number
   heartbeatTicks: number
-  /** Election timeout once the leader's host is suspected, in ticks: from min to max. */
+  /** The range of the election timeout while the leader's node is suspected, in ticks. */
   suspectTicksMin: number
   suspectTicksMax: number
-  /** The group sleeps after that many ticks without a request; 0 = never. */
+  /** The group quiesces after this many ticks without a request; 0 means never. */
   quiesceTicks: number
-  /** Of entries in one append. One entry always fits. */
+  /** Maximum bytes of entries per append. A single larger entry is still sent. */
   appendBytesMax: number
-  /** Appends under way to one replica, before its first answer. */
+  /** Maximum unacknowledged appends per replica. */
   inflightCountMax: number
   inflightBytesMax: number
-  /** Of a leader's own entries that are not committed, or not on its disk; beyond it proposals are refused. */
+  /** Maximum bytes of a leader's entries that are uncommitted or not on its disk. Further proposals are rejected. */
   uncommittedBytesMax: number
-  /** Of entries in one Ready's `committed`. */
+  /** Maximum bytes of committed entries per Ready. */
   committedBytesMax: number
-  /** Reads that wait for a majority; beyond it they are refused. */
+  /** Maximum reads waiting for a quorum. Further reads are rejected. */
   readsMax: number
 }
 
@@ -45,17 +45,18 @@ export interface RaftOptions {
   random: Random
   /** As last written; a new replica has `{ term: 0, vote: null, commit: 0 }`. */
   hardState: HardState
-  /** The last index whose effects are in the host's state. */
+  /** The index of the last entry applied to the driver's state. */
   applied: number
   /**
-   * As of `applied`. A group begins with a state at an index above 0, which its first members hold; whoever joins later
-   * begins at 0 with {@link NO_CONFIG}, and so is sent a snapshot before entries that change what it does not know.
+   * The configuration as of `applied`. The founding members start with a state at an index above 0. A replica that
+   * joins later starts at 0 with {@link NO_CONFIG}, so it always receives a snapshot before any entries.
    */
   config: ConfState
   /**
-   * Where this replica was emptied for a snapshot that has not come to its end: that snapshot's place. It begins with an
-   * empty log, {@link NO_CONFIG} and its last hard state, with commit 0. Its old entries counted once, perhaps against a
-   * candidate of a configuration long gone; so it votes as if its log ended there, and takes no older snapshot.
+   * The position of the snapshot that this replica was cleared for, if that install did not finish. The replica then
+   * starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. Its discarded entries may have
+   * been what kept a candidate of an obsolete configuration from winning, so it votes as if its log ended at this
+   * position, and accepts no older snapshot.
    */
   emptiedFor?: { index: number; term: number } | null
   limits?: Partial<RaftLimits>
@@ -63,7 +64,7 @@ export interface RaftOptions {
 
 export const NO_CONFIG: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false }
 
-/** The limits in force. A mistake here is the composition's own, so it stops the process. */
+/** Applies the defaults and validates the options. Invalid values are programming errors, so they are asserted. */
 export function checkedLimits(options: RaftOptions): RaftLimits {
   const limits = { ...RAFT_LIMITS, ...options.limits }
   for (const [name, value] of Object.entries(limits)) {
@@ -73,6 +74,9 @@ export function checkedLimits(options: RaftOptions): RaftLimits {
   assert(limits.heartbeatTicks < limits.electionTicks, 'Heartbeats must be faster than elections')
   assert(limits.suspectTicksMin <= limits.suspectTicksMax, 'suspectTicksMin must not be above suspectTicksMax')
   assert(options.id > 0 && Number.isInteger(options.id), `Replica id ${options.id} must be a positive integer`)
-  assert(options.config.voters.length === 0 || options.applied > 0, 'A group begins with a state at an index above 0')
+  assert(
+    options.config.voters.length === 0 || options.applied > 0,
+    "A group's initial state must have an index above 0",
+  )
   return limits
 }

@@ -3,7 +3,7 @@ import type { Accepted, Message, ReadGrant, Refused } from './contract.ts'
 
 const NONE: readonly never[] = []
 
-/** Effects that wait for the next Ready, besides what the log and the hard state hold. */
+/** Collects the messages and request results for the next Ready. */
 export class Outbox {
   #messages: Message[] = []
   #afterPersist: Message[] = []
@@ -11,12 +11,12 @@ export class Outbox {
   #refused: Refused[] = []
   #reads: ReadGrant[] = []
 
-  /** Promises nothing: goes out at once. */
+  /** Queues a message that does not depend on a disk write. */
   send(message: Message): void {
     this.#messages.push(message)
   }
 
-  /** Speaks of what must be on disk first: a vote, the wish for one, or that entries have arrived. */
+  /** Queues a message that must wait for pending disk writes: a vote, a vote request or an append response. */
   promise(message: Message): void {
     this.#afterPersist.push(message)
   }
@@ -50,7 +50,7 @@ export class Outbox {
   }
 }
 
-/** A Ready of an idle group allocates no arrays. */
+/** Substitutes a shared empty array, so that an idle group's Ready allocates none. */
 function orNone<Item>(items: Item[]): readonly Item[] {
   return items.length === 0 ? NONE : items
 }

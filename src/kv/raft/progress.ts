@@ -2,7 +2,7 @@ import { Fifo } from '../../base/fifo.ts'
 import type { Entry, ProgressState } from './contract.ts'
 import { entryBytes } from './log.ts'
 
-/** Appends sent to one replica and not answered, bounded by count and bytes. */
+/** The unacknowledged appends sent to one replica, bounded by count and bytes. */
 export class Inflights {
   readonly #countMax: number
   readonly #bytesMax: number
@@ -31,7 +31,7 @@ export class Inflights {
     this.#bytes += bytes
   }
 
-  /** What ends at `index` or before has arrived. */
+  /** Releases the appends that end at or before `index`. */
   free(index: number): void {
     for (let first = this.#sent.peek(); first !== undefined && first.lastIndex <= index; first = this.#sent.peek()) {
       this.#sent.shift()
@@ -46,33 +46,33 @@ export class Inflights {
 }
 
 /**
- * What the leader knows of one replica.
+ * The leader's record of one follower's replication progress.
  *
- *     probe      unknown where its log agrees: one append at a time, then wait for the answer or a heartbeat's
- *     replicate  its log agrees: a pipeline of appends, `next` runs ahead of `match`
- *     snapshot   what it needs is compacted away: nothing is sent until the snapshot arrived or failed
+ *     probe      the match point is unknown: send one append, then wait for an append or heartbeat response
+ *     replicate  the logs match: pipeline appends, with `next` running ahead of `match`
+ *     snapshot   the needed entries are compacted: send nothing until the snapshot succeeds or fails
  */
 export class Progress {
   state: ProgressState = 'probe'
-  /** Its log is known to be the leader's, on its disk, up to here. */
+  /** The follower has persisted the leader's log up to this index. */
   match = 0
   next: number
-  /** When it was last heard, in the leader's ticks. */
+  /** The leader's tick at the follower's last response. */
   heardTick: number
-  /** When it last lacked something that it should have had on disk by then. */
+  /** The last tick at which the follower was late in persisting entries. */
   lateTick = Number.NEGATIVE_INFINITY
-  /** The last read round that it answered. */
+  /** The last ReadIndex round that the follower acknowledged. */
   round = 0
-  /** Index of the snapshot under way. */
+  /** The index of the snapshot in flight. */
   snapshotIndex = 0
-  /** It is sent a snapshot, or what has come since. */
+  /** Whether the follower is receiving a snapshot or the entries appended since. */
   catchesUp = false
-  /** Commit index that it was last told, of what it was sent. */
+  /** The commit index last sent to the follower, capped at the entries sent to it. */
   sentCommit = 0
-  /** In state probe: one append is out. In replicate: an append is due, even an empty one, to find out what is lost. */
+  /** `waiting`: a probe is in flight. `due`: an append must be sent, even an empty one, to detect lost messages. */
   waiting = false
   due = false
-  /** It denies what it had. */
+  /** Whether the follower rejects entries that it had acknowledged. */
   lost = false
   readonly inflights: Inflights
 
@@ -82,7 +82,7 @@ export class Progress {
     this.inflights = inflights
   }
 
-  /** Whether an append may go out. */
+  /** Whether another append may be sent. */
   hasRoom(): boolean {
     if (this.state === 'replicate') return !this.inflights.isFull()
     return this.state === 'probe' && !this.waiting
@@ -104,21 +104,22 @@ export class Progress {
     )
   }
 
-  /** It has everything up to `index`. False where that is no news. */
+  /** Handles an acknowledgement up to `index`. Returns true if `match` advanced. */
   accepted(index: number, firstIndex: number): boolean {
-    const news = index > this.match
-    if (news) this.match = index
+    const advanced = index > this.match
+    if (advanced) this.match = index
     this.next = Math.max(this.next, index + 1)
     this.waiting = false
     if (index >= this.match) this.lost = false
     if (this.state === 'replicate') this.inflights.free(index)
     else if (this.state === 'probe' || this.match >= firstIndex - 1) this.#replicate()
-    return news
+    return advanced
   }
 
   /**
-   * It refused an append after `index`; the logs agree at `hint` at best. A refusal of what has arrived since, or of
-   * another place than the one that is probed, is old. One that leads nowhere new is not answered at once.
+   * Handles the rejection of an append after `index`; the logs match at `hint` at best. A rejection is stale if that
+   * index has been acknowledged since, or is not the one being probed. If it does not lower `next`, the probe is not
+   * repeated immediately.
    */
   refused(index: number, hint: number): void {
     if (this.state === 'replicate') {
@@ -132,8 +133,8 @@ export class Progress {
   }
 
   /**
-   * It has nothing of what it had: it was emptied for a snapshot that did not get to its end. All of that is on a
-   * majority without it; it begins anew, as a newcomer.
+   * Resets the progress of a follower that was cleared for a snapshot and did not finish installing it. Its committed
+   * entries are on a quorum without it, so it starts over like a new replica.
    */
   emptied(): void {
     this.match = 0
@@ -141,7 +142,7 @@ export class Progress {
     if (this.state !== 'snapshot') this.probe()
   }
 
-  /** Begins anew where its log is known to agree. */
+  /** Switches to probing, from the last index known to match. */
   probe(): void {
     this.next = Math.max(this.match, this.state === 'snapshot' ? this.snapshotIndex : 0) + 1
     this.state = 'probe'

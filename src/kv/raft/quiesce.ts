@@ -1,11 +1,12 @@
 /**
- * Decides when a group may sleep: no heartbeats, no ticks. It is the leader's decision, when nobody has asked for
- * anything for some time and everybody has everything; a member that sleeps relies on its host to suspect the leader's.
+ * Decides when a group may quiesce, which stops its heartbeats and ticks. The leader quiesces the group when it has
+ * been idle for some time and all followers are up to date. A quiesced follower relies on its driver to report a
+ * suspected leader.
  */
 export class Idleness {
   readonly #ticksMin: number
   #ticks = 0
-  /** The host has leases out, which only a beating group can renew. */
+  /** Whether the driver has leases outstanding. Renewing them needs heartbeats. */
   leaseHeld: boolean
 
   constructor(ticksMin: number, leaseHeld: boolean) {

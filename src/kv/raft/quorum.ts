@@ -3,20 +3,20 @@ import type { ConfState, ReplicaId } from './contract.ts'
 export type Outcome = 'won' | 'lost' | 'open'
 
 /**
- * Majorities of a configuration; of both its halves while it is joint.
+ * Computes the majorities of a configuration. A joint configuration needs a majority of both halves.
  *
  * Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 6.
  */
 export class Quorum {
   readonly #halves: readonly (readonly ReplicaId[])[]
-  /** Reused by {@link agreed}, which runs once for each answer to an append. */
+  /** Scratch array reused by {@link agreed}, which runs for every append response. */
   readonly #scratch: number[] = []
 
   constructor(config: ConfState) {
     this.#halves = [config.voters, config.outgoing].filter((half) => half.length > 0)
   }
 
-  /** The highest number that a majority has reached. */
+  /** Returns the highest value of `numberOf` that a quorum has reached. */
   agreed(numberOf: (id: ReplicaId) => number): number {
     let least = Number.POSITIVE_INFINITY
     for (const half of this.#halves) least = Math.min(least, this.#median(half, numberOf))

@@ -1,20 +1,21 @@
 import { Fifo } from '../../base/fifo.ts'
 
 /**
- * Linearizable reads without a log entry. The leader notes its commit index, asks a majority whether it still leads, and
- * grants the read at that index. All reads that came since the last round share the next one; rounds overlap.
+ * Linearizable reads without a log entry. The leader records its commit index, confirms its leadership with a round of
+ * heartbeats, and grants the read at that index. Reads that arrive between rounds share the next one, and rounds may
+ * overlap.
  *
  * Source: Ongaro, thesis, 6.4.
  */
 export class ReadIndex {
-  /** Number of the last round that was begun. */
+  /** The number of the last round started. */
   round = 0
-  /** Not in a round yet. */
+  /** Reads waiting for the next round. */
   #queued: number[] = []
   readonly #rounds = new Fifo<{ round: number; index: number; contexts: readonly number[] }>()
   #count = 0
 
-  /** Reads that are not granted. */
+  /** The number of pending reads. */
   get count(): number {
     return this.#count
   }
@@ -24,7 +25,7 @@ export class ReadIndex {
     this.#count++
   }
 
-  /** Begins a round for what is queued; false where there is nothing. */
+  /** Starts a round for the queued reads. Returns false if there are none. */
   begin(commit: number): boolean {
     if (this.#queued.length === 0) return false
     this.#rounds.push({ round: ++this.round, index: commit, contexts: this.#queued })
@@ -32,7 +33,7 @@ export class ReadIndex {
     return true
   }
 
-  /** A majority answered `round`, which confirms all before it too. */
+  /** Grants the reads of `round`, which a quorum has acknowledged, and of all earlier rounds. */
   confirm(round: number, grant: (context: number, index: number) => void): void {
     for (let first = this.#rounds.peek(); first !== undefined && first.round <= round; first = this.#rounds.peek()) {
       this.#rounds.shift()
@@ -41,7 +42,7 @@ export class ReadIndex {
     }
   }
 
-  /** Gives up all of them. */
+  /** Rejects all pending reads. */
   abandon(refuse: (context: number) => void): void {
     this.confirm(this.round, refuse)
     this.#count = 0

@@ -2,30 +2,30 @@ import type { ReplicaId } from './contract.ts'
 import type { Quorum } from './quorum.ts'
 
 /**
- * What the replicas have received, if only in memory, for whoever waits for no more than that.
+ * Tracks which entries each replica has received in memory, for proposals that want an early acknowledgement.
  *
- * It is told to the host alone. What is stored, committed or sent again is decided elsewhere, without a look at it.
+ * The result is only reported to the driver. It never affects what is persisted, committed or resent.
  */
 export class Receipts {
-  /** Of the entries that somebody waits for the first and the last one. */
+  /** The first and last index of the entries that want an early acknowledgement. */
   #from = 0
   #to = 0
-  /** A majority has received all up to here, as the host knows. */
-  #told = 0
+  /** The last quorum-received index reported to the driver. */
+  #reported = 0
   readonly #marks = new Map<ReplicaId, number>()
 
-  /** Somebody waits for what is not known to have come. */
+  /** Whether an early acknowledgement is outstanding. */
   get waits(): boolean {
-    return this.#told < this.#to
+    return this.#reported < this.#to
   }
 
-  /** Somebody waits for this entry, the last one of the log. */
+  /** Requests an early acknowledgement for the entry that was just appended. */
   expect(index: number): void {
     if (!this.waits) this.#from = index
     this.#to = index
   }
 
-  /** Whether who gets these entries is to say so at once. */
+  /** Whether an append of these entries should ask for an immediate `received` response. */
   asks(first: number, last: number): boolean {
     return this.waits && first <= this.#to && last >= this.#from
   }
@@ -34,16 +34,19 @@ export class Receipts {
     if (index > (this.#marks.get(from) ?? 0)) this.#marks.set(from, index)
   }
 
-  /** It lacks something: what it had may be gone. */
+  /** Resets a replica that rejected an append or was removed. It may have lost its in-memory entries. */
   forget(from: ReplicaId): void {
     this.#marks.delete(from)
   }
 
-  /** Up to where a majority has all, where that is news for somebody who waits; else 0. `stored`: what each has besides. */
+  /**
+   * Returns the index that a quorum has received, if it acknowledges further waiting entries, and otherwise 0. `stored`
+   * gives each replica's match index.
+   */
   news(quorum: Quorum, stored: (id: ReplicaId) => number): number {
     const index = quorum.agreed((id) => Math.max(this.#marks.get(id) ?? 0, stored(id)))
-    if (index <= this.#told || index < this.#from) return 0
-    this.#told = index
+    if (index <= this.#reported || index < this.#from) return 0
+    this.#reported = index
     return index
   }
 }

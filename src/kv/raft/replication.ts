@@ -3,23 +3,23 @@ import { Inflights, Progress } from './progress.ts'
 import { Receipts } from './received-index.ts'
 import type { Replica } from './state.ts'
 
-/** Who takes longer than this share of the shortest election timeout to have something on disk is late. */
+/** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
-/** Who has not been late for that many of them is swift. */
-const SWIFT_TIMEOUTS = 2
+/** A follower counts as fast if it has not been late for this many election timeouts. */
+const FAST_TIMEOUTS = 2
 
 /**
- * What the leader sends to the others, and what it knows of them. Appends go out when a Ready is taken, so that all
- * proposals of a turn share them.
+ * The leader's log replication to its followers. Appends are sent when a Ready is taken, so that all proposals since
+ * the last Ready share them.
  *
- * Source: Raft paper, 5.3; thesis, 10.2.1 (pipelining, the leader's own write beside it).
+ * Source: Raft paper, 5.3; thesis, 10.2.1 (pipelining, and writing to the leader's disk in parallel).
  */
 export class Replication {
   readonly peers = new Map<ReplicaId, Progress>()
   readonly receipts = new Receipts()
   readonly #replica: Replica
   #tick = 0
-  /** The log's last index at the last ticks, oldest first. */
+  /** The last log index at each recent tick, oldest first. */
   readonly #ends: number[] = []
 
   constructor(replica: Replica) {
@@ -27,7 +27,7 @@ export class Replication {
     this.configure()
   }
 
-  /** Follows the configuration: newcomers are probed, whoever left is forgotten. */
+  /** Updates the peers after a configuration change: starts probing new members and drops removed ones. */
   configure(): void {
     const { id, log, membership, limits } = this.#replica
     for (const peer of this.peers.keys()) {
@@ -42,12 +42,15 @@ export class Replication {
     }
   }
 
-  /** Where a replica's log is known to be the leader's, on its disk. The leader's own counts like any other. */
+  /**
+   * Returns the index up to which a replica has persisted the leader's log. For the leader itself, too, only persisted
+   * entries count.
+   */
   match(id: ReplicaId): number {
     return id === this.#replica.id ? this.#replica.log.persisted : (this.peers.get(id)?.match ?? 0)
   }
 
-  /** True where more is known to be stored than before. */
+  /** Handles an append response. Returns true if the follower's match index advanced. */
   takeAppendAnswer(answer: AppendAnswer): boolean {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return false
@@ -64,7 +67,7 @@ export class Replication {
     return false
   }
 
-  /** A replica that answers heartbeats, yet lacks something, is sent an append, and so finds out what got lost. */
+  /** Handles a heartbeat response. A follower that is behind is sent an append, which reveals any lost messages. */
   takeHeartbeatAnswer(answer: HeartbeatAnswer): void {
     const peer = this.peers.get(answer.from)
     if (peer === undefined) return
@@ -79,7 +82,10 @@ export class Replication {
     if (peer?.state === 'replicate') peer.probe()
   }
 
-  /** Either way the log goes on from what is known; not at once, since the disk may not be done. */
+  /**
+   * Resumes probing after a snapshot succeeded or failed. The first probe waits for a response, because the follower
+   * may still be writing.
+   */
   snapshotReport(id: ReplicaId, arrived: boolean): void {
     const peer = this.peers.get(id)
     if (peer?.state !== 'snapshot') return
@@ -97,12 +103,12 @@ export class Replication {
     for (const peer of this.peers.values()) if (peer.match < due) peer.lateTick = this.#tick
   }
 
-  /** Nobody could be heard while the group slept. */
+  /** Marks all peers as active, because they were not expected to respond while the group was quiesced. */
   wake(): void {
     for (const peer of this.peers.values()) peer.heardTick = this.#tick
   }
 
-  /** Whether a majority was heard within the shortest election timeout. */
+  /** Whether a quorum has responded within the minimum election timeout. */
   hasActiveQuorum(): boolean {
     const { id, membership } = this.#replica
     return membership.quorum.has((member) => {
@@ -111,13 +117,13 @@ export class Replication {
     })
   }
 
-  /** The round that a majority has answered. */
+  /** Returns the latest ReadIndex round that a quorum has acknowledged. */
   agreedRound(own: number): number {
     const { id, membership } = this.#replica
     return membership.quorum.agreed((member) => (member === id ? own : (this.peers.get(member)?.round ?? 0)))
   }
 
-  /** Nobody needs anything. */
+  /** Whether all followers are active and up to date, and the leader has persisted and applied its whole log. */
   isSettled(): boolean {
     const { log } = this.#replica
     for (const peer of this.peers.values()) {
@@ -126,13 +132,16 @@ export class Replication {
     return log.persisted === log.lastIndex && log.applied === log.lastIndex
   }
 
-  /** The voter that lacks least; `swift`: of those whose disks have been fast for some time. Null where there is none. */
-  successor(swift = false): ReplicaId | null {
+  /**
+   * Returns the most up-to-date active voter, or null. With `fastOnly`, considers only voters whose disks have been
+   * fast recently.
+   */
+  successor(fastOnly = false): ReplicaId | null {
     const { membership, limits } = this.#replica
     let best: ReplicaId | null = null
     for (const [id, peer] of this.peers) {
       if (!membership.staysVoter(id) || !this.#isActive(peer) || peer.state === 'snapshot') continue
-      if (swift && this.#tick - peer.lateTick < SWIFT_TIMEOUTS * limits.electionTicks) continue
+      if (fastOnly && this.#tick - peer.lateTick < FAST_TIMEOUTS * limits.electionTicks) continue
       if (best === null || peer.match > this.match(best)) best = id
     }
     return best
@@ -149,15 +158,18 @@ export class Replication {
     out.send({ type: 'heartbeat', from, to: id, term, commit: Math.min(peer.match, log.commit), round, quiesce })
   }
 
-  /** Sends what there is room for; `keepsNews`: an append without entries is not sent for the commit index alone. */
-  flush(keepsNews = false): void {
-    for (const [id, peer] of this.peers) this.#fill(id, peer, keepsNews)
+  /**
+   * Sends as many appends as flow control allows. `deferCommitBroadcast` skips appends that carry only the commit
+   * index.
+   */
+  flush(deferCommitBroadcast = false): void {
+    for (const [id, peer] of this.peers) this.#fill(id, peer, deferCommitBroadcast)
   }
 
-  /** Somebody who follows has not been told of the commit index, and can be. */
+  /** Whether a follower can be sent a newer commit index than it has. */
   hasNews(): boolean {
     for (const peer of this.peers.values()) {
-      if (this.#lacksNews(peer) && this.#replica.log.term(peer.next - 1) !== null) return true
+      if (this.#needsCommitUpdate(peer) && this.#replica.log.term(peer.next - 1) !== null) return true
     }
     return false
   }
@@ -173,23 +185,23 @@ export class Replication {
     return this.#tick - peer.heardTick < this.#replica.limits.electionTicks
   }
 
-  /** Of what it was sent, more is committed than it was told. */
-  #lacksNews({ state, sentCommit, next }: Progress): boolean {
+  /** Whether more of the entries sent to the follower are committed than it has been told. */
+  #needsCommitUpdate({ state, sentCommit, next }: Progress): boolean {
     return state === 'replicate' && sentCommit < Math.min(this.#replica.log.commit, next - 1)
   }
 
-  #fill(id: ReplicaId, peer: Progress, keepsNews: boolean): void {
+  #fill(id: ReplicaId, peer: Progress, deferCommitBroadcast: boolean): void {
     const { log } = this.#replica
     if (peer.state === 'snapshot') return
     while (peer.hasRoom() && peer.next <= log.lastIndex) if (!this.#append(id, peer)) return
     if (peer.next > log.lastIndex) peer.catchesUp = false
     if (!peer.hasRoom() && peer.state !== 'replicate') return
     const probes = peer.state === 'probe'
-    const tells = !keepsNews && this.#lacksNews(peer)
-    if (probes || tells || peer.due) this.#append(id, peer)
+    const sendsCommit = !deferCommitBroadcast && this.#needsCommitUpdate(peer)
+    if (probes || sendsCommit || peer.due) this.#append(id, peer)
   }
 
-  /** False where nothing could be sent. */
+  /** Sends one append. Returns false if none could be sent. */
   #append(id: ReplicaId, peer: Progress): boolean {
     const { log, out, term, id: from, limits } = this.#replica
     const previousIndex = peer.next - 1
@@ -212,7 +224,7 @@ export class Replication {
     return this.receipts.asks(entries[0]!.index, entries.at(-1)!.index) ? 'received' : 'stored'
   }
 
-  /** Only to a replica that answers: to one that is away it would be read for nothing. */
+  /** Sends a snapshot, but only to an active follower. Reading one for an offline follower would be wasted work. */
   #snapshot(id: ReplicaId, peer: Progress): void {
     peer.due = false
     const { log, out, term, id: from } = this.#replica

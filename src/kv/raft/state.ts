@@ -6,7 +6,7 @@ import { RaftLog } from './log.ts'
 import { checkedLimits, type RaftLimits, type RaftOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
 
-/** What a replica holds in every role. Roles come and go on top of it; see {@link RaftNode}. */
+/** The Raft state that a replica has in every role. {@link RaftNode} adds the role-specific state. */
 export class Replica {
   readonly id: ReplicaId
   readonly limits: RaftLimits
@@ -19,10 +19,10 @@ export class Replica {
   role: Role = 'follower'
   leader: ReplicaId | null = null
   membership: Membership
-  /** Asleep: the host need not tick it. */
+  /** Whether the group is quiesced and needs no ticks. */
   quiescent = false
   leaseHeld = false
-  /** Emptied for this snapshot, or a later one: see {@link RaftOptions.emptiedFor}. */
+  /** The position of the snapshot that this replica was cleared for; see {@link RaftOptions.emptiedFor}. */
   readonly floor: { index: number; term: number }
 
   constructor(options: RaftOptions) {
@@ -40,19 +40,22 @@ export class Replica {
     return { term: this.term, vote: this.vote, commit: this.log.commit }
   }
 
-  /** So recently that nobody else should be elected. A leader steps down by itself when it hears no majority. */
+  /**
+   * Whether this replica has a live leader, so that no other should be elected. A leader without a quorum steps down by
+   * itself.
+   */
   get hearsLeader(): boolean {
     return this.role === 'leader' || (this.leader !== null && this.timer.leaderHeard)
   }
 
-  /** Its oldest write takes so long that others would have given up on a leader. */
+  /** Whether the oldest pending write has taken longer than the minimum election timeout. */
   get diskStalled(): boolean {
     return this.writes.oldestTicks >= this.limits.electionTicks
   }
 
   /**
-   * A learner must not campaign; nor a replica that has not seen all it knows to be committed, since that may change who
-   * votes; nor one whose vote for itself would not reach its disk.
+   * Whether this replica may start an election. It must be a voter, must have applied all known committed entries (they
+   * may change the voters), and must have a disk that can persist its own vote.
    */
   get mayCampaign(): boolean {
     const { log } = this

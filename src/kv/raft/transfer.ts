@@ -1,21 +1,21 @@
 import type { ReplicaId } from './contract.ts'
 
 /**
- * A handover of the leadership: the leader takes no more proposals, waits until the target has the whole log, and lets
- * it campaign at once. After an election timeout it gives up and leads on.
+ * A leadership transfer. The leader stops accepting proposals, waits until the target has the whole log, and tells it
+ * to campaign immediately. After an election timeout it aborts the transfer and stays leader.
  *
  * Source: Ongaro, thesis, 3.10.
  */
 export class Transfer {
   readonly #ticksMax: number
   readonly #refuse: (context: number, why: string) => void
-  /** Who asked for it. */
+  /** The requests waiting for this transfer. */
   #contexts: number[] = []
   #to: ReplicaId | null = null
   #ticks = 0
-  #told = false
+  #timeoutNowSent = false
 
-  /** @param refuse tells who asked for a handover that comes to nothing */
+  /** @param refuse called for each waiting request when the transfer fails */
   constructor(ticksMax: number, refuse: (context: number, why: string) => void) {
     this.#ticksMax = ticksMax
     this.#refuse = refuse
@@ -25,18 +25,22 @@ export class Transfer {
     return this.#to
   }
 
-  /** Asked again for the same target, it does not take longer: else proposals could be refused for ever. */
+  /**
+   * Starts a transfer. Repeating it for the same target does not extend the timeout, or proposals could be blocked
+   * indefinitely.
+   */
   start(to: ReplicaId, context: number | null = null): void {
-    if (this.#to !== to) this.stop('another one is to lead')
+    if (this.#to !== to) this.stop('a transfer to another replica was requested')
     if (context !== null) this.#contexts.push(context)
     if (this.#to === to) return
     this.#to = to
     this.#ticks = 0
-    this.#told = false
+    this.#timeoutNowSent = false
   }
 
   stop(why: string): void {
-    for (const context of this.#contexts) this.#refuse(context, `Cannot hand over to replica ${this.#to}: ${why}`)
+    for (const context of this.#contexts)
+      this.#refuse(context, `Cannot transfer leadership to replica ${this.#to}: ${why}`)
     this.#contexts = []
     this.#to = null
   }
@@ -45,10 +49,10 @@ export class Transfer {
     if (this.#to !== null && ++this.#ticks >= this.#ticksMax) this.stop('it did not take over in time')
   }
 
-  /** True, once, for the target that has everything. */
+  /** Returns true, once, when the target has the whole log. */
   isDue(match: number, lastIndex: number): boolean {
-    if (this.#to === null || this.#told || match < lastIndex) return false
-    this.#told = true
+    if (this.#to === null || this.#timeoutNowSent || match < lastIndex) return false
+    this.#timeoutNowSent = true
     return true
   }
 }

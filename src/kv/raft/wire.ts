@@ -3,13 +3,13 @@ import type { ConfigChange, ConfState, Entry, MemberChange, Message, ReplicaId, 
 import { FrameBytes, FrameCursor } from './frame-bytes.ts'
 
 /**
- * Messages of many groups between two stores, in one frame:
+ * Wire format of a frame, which carries the Raft messages of many groups between two stores:
  *
  *     version u8 | message ...
- *     message:  kind u8 | group, unless kind has 0x80: that of the message before | from | to | term | by kind:
+ *     message:  kind u8 | group (omitted if kind has bit 0x80: same as before) | from | to | term | by kind:
  *       1 append            answer previousIndex previousTerm commit count
- *                           { termsUp << 2 | type, change if config, data } ...
- *       2 append-answer     accepted index [hintIndex hintTerm, if refused]
+ *                           { termDelta << 2 | type, change if config, data } ...
+ *       2 append-answer     accepted index [hintIndex hintTerm, if rejected]
  *       3 heartbeat         commit round quiesce
  *       4 heartbeat-answer  round
  *       5 vote-request      bits pre, transfer; lastIndex lastTerm commit commitTerm
@@ -18,15 +18,15 @@ import { FrameBytes, FrameCursor } from './frame-bytes.ts'
  *       8 timeout-now       9 wake
  *      10 received          index
  *
- * Numbers are varints, data and names have their length in front. Entries follow on `previousIndex`, so their indexes
- * are not written, and their terms only as far as they rise.
+ * Numbers are varints. Data and names are length-prefixed. Entry indexes are implied by `previousIndex`, and entry
+ * terms are delta-encoded.
  *
- * What is read points into the frame: an entry's data keeps the whole frame in memory as long as it is kept.
+ * Decoded entries are views into the frame, so keeping one entry keeps the whole frame in memory.
  */
 const VERSION = 1
 const SAME_GROUP = 0x80
 const GROUP_BYTES_MAX = 255
-/** Of a configuration, all kinds together, and of one change. */
+/** Maximum members in a configuration (all roles together) or in one change. */
 const MEMBERS_MAX = 256
 
 const KINDS = {
@@ -47,13 +47,13 @@ const ANSWERS = ['stored', 'none', 'received'] as const
 const MEMBERS = ['add-voter', 'add-learner', 'remove'] as const
 const NO_BYTES = new Uint8Array(0)
 
-/** A message with the name of its group, which raft itself does not know. */
+/** A Raft message with the name of its group, which the state machine itself does not know. */
 export interface GroupMessage {
   group: string
   message: Message
 }
 
-/** Gathers what one store has to say to another until it is sent. */
+/** Collects the Raft messages for one store into a frame. */
 export class FrameWriter {
   readonly #bytes = new FrameBytes()
   #group = ''
@@ -74,23 +74,26 @@ export class FrameWriter {
     writeBody(bytes, message)
   }
 
-  /** Begins anew in the same buffer: what {@link written} gave is not valid any more. */
+  /** Starts a new frame in the same buffer. This invalidates views returned by {@link written}. */
   clear(): void {
     this.#group = ''
     this.#bytes.clear()
   }
 
-  /** A view of the frame so far; empty where there is no message. */
+  /** A view of the frame so far; empty if it has no messages. */
   get written(): Uint8Array {
     return this.#bytes.written
   }
 }
 
-/** All messages of a frame, or a BrokerError. As many as fit its bytes: bound these before. */
+/**
+ * Decodes all messages of a frame, or throws a BrokerError. Their number is limited only by the frame size, which the
+ * caller must bound.
+ */
 export function readFrame(frame: Uint8Array): GroupMessage[] {
   const cursor = new FrameCursor(frame, 'a frame of raft messages')
   const version = cursor.u8()
-  if (version !== VERSION) throw cursor.malformed(`version ${version} is not known here`)
+  if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const messages: GroupMessage[] = []
   let group = ''
   while (!cursor.done) {
@@ -150,8 +153,11 @@ function writeAppend(bytes: FrameBytes, message: Extract<Message, { type: 'appen
   let index = previousIndex
   let term = previousTerm
   for (const entry of entries) {
-    assert(entry.index === ++index && entry.term >= term, `Entry ${entry.index} does not follow in an append`)
-    assert((entry.type === 'config') === (entry.change !== null), `Entry ${entry.index} is a change without one`)
+    assert(entry.index === ++index && entry.term >= term, `Entry ${entry.index} is out of sequence in an append`)
+    assert(
+      (entry.type === 'config') === (entry.change !== null),
+      `The type of entry ${entry.index} does not match its change field`,
+    )
     bytes.varint((entry.term - term) * 4 + TYPES.indexOf(entry.type))
     if (entry.change !== null) writeChange(bytes, entry.change)
     bytes.data(entry.data)
@@ -212,13 +218,13 @@ function readMessage(cursor: FrameCursor, kind: number): Message {
     case KINDS.received:
       return { type: 'received', from, to, term, index: cursor.varint() }
     default:
-      throw cursor.malformed(`${kind} is not a kind of message that is known here`)
+      throw cursor.malformed(`unknown message kind ${kind}`)
   }
 }
 
 function readAppend(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, term: number): Message {
   const answer = ANSWERS[cursor.u8()]
-  if (answer === undefined) throw cursor.malformed('an append asks for an answer that is not known here')
+  if (answer === undefined) throw cursor.malformed('unknown acknowledgement mode in an append')
   const previousIndex = cursor.varint()
   const previousTerm = cursor.varint()
   const commit = cursor.varint()
@@ -228,7 +234,7 @@ function readAppend(cursor: FrameCursor, from: ReplicaId, to: ReplicaId, term: n
   for (let left = cursor.varint(); left > 0; left--) {
     const head = cursor.varint()
     const type = TYPES[head % 4]
-    if (type === undefined) throw cursor.malformed('an entry is of a type that is not known here')
+    if (type === undefined) throw cursor.malformed('unknown entry type')
     index++
     entryTerm += Math.floor(head / 4)
     const change = type === 'config' ? readChange(cursor) : null
@@ -254,7 +260,7 @@ function readChange(cursor: FrameCursor): ConfigChange {
   if (count > MEMBERS_MAX) throw cursor.malformed(`a change has ${count} members`)
   for (let left = count; left > 0; left--) {
     const type = MEMBERS[cursor.u8()]
-    if (type === undefined) throw cursor.malformed('a change is of a kind that is not known here')
+    if (type === undefined) throw cursor.malformed('unknown member change type')
     members.push({ type, id: cursor.positive() })
   }
   return { members, leave }
@@ -281,6 +287,6 @@ function readCommit(cursor: FrameCursor): { commit: number; commitTerm: number }
 
 function readBits(cursor: FrameCursor): [boolean, boolean] {
   const bits = cursor.u8()
-  if (bits > 3) throw cursor.malformed(`${bits} has bits that are not known here`)
+  if (bits > 3) throw cursor.malformed(`unknown flag bits in ${bits}`)
   return [(bits & 1) !== 0, (bits & 2) !== 0]
 }

@@ -5,33 +5,35 @@ import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeState } from './merge.ts'
 import type { AppliedState } from './schema.ts'
 
-/** What became of one run of an entry. */
+/** The result of applying one run (one client's consecutive commands) of an entry. */
 export interface RunOutcome<Response> {
   error: BrokerError | null
-  /** One for each command. */
+  /** One response per command. */
   responses: readonly (Response | typeof LOST)[]
 }
 
-/** All effects of one entry, for the host to perform in the order of the fields. */
+/**
+ * Everything that applying one entry produces. The replica acts on the fields in the order in which they are declared.
+ */
 export interface Outcome<Response, Effect> {
   index: number
   nowMs: number
-  /** As of this entry: when it is shown, others may have changed it. */
+  /** The descriptor as of this entry. Later entries may have changed it by the time observers are notified. */
   descriptor: RangeDescriptor
-  /** To the service's family and to `meta`, in one batch. */
+  /** Writes to the service's column family. They go in the same engine batch as `metaWrites`. */
   writes: readonly Write[]
   metaWrites: Write[]
-  /** For the observer, once the writes are readable. */
+  /** Passed to the observer once the writes are readable. */
   effects: readonly Effect[]
-  /** One for each run, in order: answered last. */
+  /** One result per run, in order. Clients get these responses after the observer has been notified. */
   runs: RunOutcome<Response>[]
-  /** Why an entry that carries no commands changed nothing. */
+  /** Why a split or merge entry was rejected; null if it took effect. */
   error: BrokerError | null
-  /** The child, where the entry was a split. */
+  /** The new range, if the entry was a split. */
   child: RangeChild | null
-  /** Its part in a merge, where the entry has changed that. */
+  /** The range's new merge state, if the entry changed it. */
   merge: MergeState | null
-  /** The right range, where the entry was a merge's commit. */
+  /** The absorbed right range, if the entry committed a merge. */
   merged: RangeDescriptor | null
 }
 

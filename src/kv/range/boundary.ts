@@ -3,17 +3,17 @@ import type { Bounds, Cursor, Engine, Family, Write } from '../engine/engine.ts'
 import type { Coprocessor, Reader } from './coprocessor.ts'
 
 /**
- * Longest key at which a range is cut. All nodes are told again and again where each range begins, ends and may be cut, and
- * clients choose keys of 64 KiB: topics and filters are in them.
+ * Maximum length of a split key. Range boundaries and split hints are gossiped to all nodes repeatedly, and keys
+ * contain client-chosen topics and filters of up to 64 KiB.
  */
 export const CUT_BYTES_MAX = 512
 
-/** A cut at `key`, or shortly before it where that is too long: what begins with the same bytes stays together. */
+/** Truncates a split key to {@link CUT_BYTES_MAX}. Keys that share the truncated prefix stay in one range. */
 export function cutAt(key: Uint8Array): Uint8Array {
   return key.length <= CUT_BYTES_MAX ? key : key.subarray(0, CUT_BYTES_MAX)
 }
 
-/** The same, where a range of that service may begin; null: nowhere near. */
+/** Returns the split key nearest to `key` that the service allows, or null if there is none. */
 export function cutFor(
   { cutNear }: Pick<Coprocessor<never, unknown, never, unknown, unknown>, 'cutNear'>,
   key: Uint8Array,
@@ -21,7 +21,7 @@ export function cutFor(
   return cutNear === undefined ? cutAt(key) : cutNear(cutAt(key))
 }
 
-/** The landed keys of one family. */
+/** Returns a reader over the keys of one column family that have been written to the engine. */
 export function engineReader(engine: Engine, family: Family): Reader {
   return {
     get: (key) => engine.get(family, key),
@@ -29,7 +29,7 @@ export function engineReader(engine: Engine, family: Family): Reader {
   }
 }
 
-/** Shows of `below` what lies in `bounds`, as if there were nothing else. */
+/** A reader that hides all keys outside `bounds`. */
 export class BoundedReader implements Reader {
   readonly #below: Reader
   readonly #bounds: Bounds
@@ -51,7 +51,7 @@ export class BoundedReader implements Reader {
   }
 }
 
-/** Whether the write touches nothing outside of `bounds`. */
+/** Whether the write touches only keys inside `bounds`. */
 export function writeWithin(write: Write, bounds: Bounds): boolean {
   if (bounds.start === undefined && bounds.end === undefined) return true
   if (write.type !== 'deleteRange') return within(write.key, bounds)

@@ -1,15 +1,20 @@
 import type { Write } from '../engine/engine.ts'
 
 const KINDS = { put: 1, delete: 2, deleteRange: 3 }
-/** From here on it pays to copy bytes to where they are read a word at a time: 0.22 instead of 0.36 us for 300. */
+/**
+ * Inputs of at least this size are copied to a buffer that is read a word at a time: 0.22 instead of 0.36 us for 300
+ * bytes.
+ */
 const COPIED_BYTES_MIN = 64
 const copy = new Uint8Array(4_096)
 const copyView = new DataView(copy.buffer)
 
 /**
- * Goes on with a 32-bit rolling hash over `writes`. Replicas that applied the same entries have the same hash; one that
- * differs has gone wrong. It finds mistakes, not attackers.
- * A value counts by a hash of its own, so that one of ten thousand keys is read once: 1.5 us each at 1 KB.
+ * Extends a 32-bit rolling hash with `writes`. Replicas that applied the same entries have the same hash, so a mismatch
+ * reveals a diverged replica. The hash is not cryptographic.
+ *
+ * Values are hashed separately, so a value shared by many consecutive keys is read only once (1.5 us per KB).
+ *
  * Source: Austin Appleby's MurmurHash3 (x86, 32 bit), public domain, without its final mix between writes.
  */
 export function hashWrites(hash: number, writes: readonly Write[]): number {
@@ -32,7 +37,7 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
   return h >>> 0
 }
 
-/** The hash of a range that took over another one with the hash `right`. */
+/** Returns the hash of a merged range, given the hashes of its two halves. */
 export function joinHashes(left: number, right: number): number {
   return mix(left, right) >>> 0
 }
@@ -52,7 +57,7 @@ function hashBytes(hash: number, bytes: Uint8Array): number {
   return h
 }
 
-/** Valid until the next call. */
+/** Returns a DataView of `bytes` that is valid until the next call. */
 function viewOf(bytes: Uint8Array): DataView {
   if (bytes.length > copy.length) return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   copy.set(bytes)

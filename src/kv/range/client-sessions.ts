@@ -4,52 +4,59 @@ import type { Run } from './entry.ts'
 import { holds, type Interval, type Intervals, intersect, join, NO_INTERVALS, without } from './intervals.ts'
 import { answersKey, encodeMark, type Mark, markKey } from './schema.ts'
 
-/** How answers are kept on disk, so that a repetition after a restart gets the real one. */
+/** Serializes responses, so that a command retried after a restart still gets its original response. */
 export interface AnswerCodec {
   encode(responses: readonly unknown[]): Uint8Array
   decode(bytes: Uint8Array): unknown[]
 }
 
 export interface StreamLimits {
-  /** Most answers kept for each stream; the oldest give way. Default 65,536: what a client may have under way. */
+  /**
+   * Maximum responses cached per stream; the oldest are evicted. Default 65,536, the most a client may have in flight.
+   */
   answersMax: number
-  /** Beyond this many streams, those idle for `idleMsMax` are forgotten. Default 256. */
+  /** Above this many streams, those idle for `idleMsMax` are evicted. Default 256. */
   streamsMax: number
-  /** Far above any client's deadline: nothing of such a stream can still be on its way. Default one hour. */
+  /**
+   * Idle time after which a stream may be evicted. It far exceeds any client deadline, so no retry can still arrive.
+   * Default one hour.
+   */
   idleMsMax: number
 }
 
 export const STREAM_LIMITS: StreamLimits = { answersMax: 65_536, streamsMax: 256, idleMsMax: 3_600_000 }
 
-/** In the place of an answer: the command was applied before, and its answer is no longer kept. */
-export const LOST = Symbol('lost answer')
+/** Placeholder response for a duplicate command whose original response is no longer cached. */
+export const LOST = Symbol('lost response')
 
-/** Answers of consecutive numbers. */
+/** The responses to commands with consecutive sequence numbers, starting at `first`. */
 export interface Answers {
   first: number
   responses: readonly unknown[]
 }
 
 interface Stream {
-  /** Of the mark's record. */
+  /** Storage key of the stream's mark. */
   readonly key: Uint8Array
   mark: Mark
   answers: Answers[]
   count: number
 }
 
-/** What to do with a run: how many of its commands were applied before, or why none may be. */
+/** The deduplication verdict on a run: how many of its commands are duplicates, or why the whole run is rejected. */
 export type Admission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
- * Which commands of which client a range has applied: a part of its applied state, the same on every replica.
+ * The client session table of a range (Raft thesis, section 6.3): records which commands of which client stream have
+ * been applied, so that a retry is not applied twice. It is part of the replicated state.
  *
- * A stream's mark is the highest number applied. A command above it whose predecessor is applied is fresh; one at or
- * below it is a repetition, and gets the answer of the first time; anything else would leave a gap and is refused.
+ * A stream's mark is its highest applied sequence number. A command above the mark is new if its predecessor has been
+ * applied. A command at or below the mark is a duplicate and gets the cached response. Any other command would leave a
+ * gap and is rejected.
  *
- * After a split both children know what was applied before, and a client's commands of one stream go on to both, each
- * number to one of them. Those that are the other one's are left open below the mark. So a merge is the union: what
- * either side has applied is applied, whatever else has happened to the boundaries, and the sides cannot be mixed up.
+ * A split copies the table to both ranges, and each of the client's pending commands then goes to one of them. Each
+ * range records the numbers that went to the other as `open` intervals below its mark. A merge can therefore take the
+ * union of both tables, however the boundaries have changed in between.
  */
 export class Streams {
   readonly #service: string
@@ -58,7 +65,7 @@ export class Streams {
   readonly #limits: StreamLimits
   readonly #streams = new Map<string, Stream>()
 
-  /** Without a codec, answers are kept in memory only. */
+  /** Without a codec, responses are cached in memory only. */
   constructor(owner: { service: string; range: string }, codec: AnswerCodec | null, limits: StreamLimits) {
     this.#service = owner.service
     this.#range = owner.range
@@ -70,12 +77,12 @@ export class Streams {
     return this.#streams.size
   }
 
-  /** For a start from disk. */
+  /** Restores a stream's mark from disk at startup. */
   load(stream: string, mark: Mark): void {
     this.#streams.set(stream, { key: this.#key(stream), mark, answers: [], count: 0 })
   }
 
-  /** For a start from disk, by rising number. */
+  /** Restores cached responses from disk at startup. Must be called in ascending order of `first`. */
   loadAnswers(stream: string, first: number, bytes: Uint8Array): void {
     const known = this.#streams.get(stream)
     if (known === undefined || this.#codec === null) return
@@ -84,19 +91,19 @@ export class Streams {
     known.count += responses.length
   }
 
-  /** Whether command `number` was applied; 0 is before the first. */
+  /** Whether command `number` has been applied. Always true for 0, the predecessor of the first command. */
   has(stream: string, number: number): boolean {
     const known = this.#streams.get(stream)
     return number === 0 || (known !== undefined && isApplied(known.mark, number))
   }
 
-  /** Decides about a run, and moves the mark over its fresh part. */
+  /** Checks a run for duplicates and gaps, and advances the stream's mark past its new commands. */
   admit(run: Run, nowMs: number, writes: Write[]): Admission {
     const known = this.#streams.get(run.stream)
     const applied = known?.mark.number ?? 0
-    // Refused, it leaves no trace: who starts again from disk would not have one either.
+    // A rejected run must not change the table: nothing is written for it, so a restarted replica would differ.
     if (!this.has(run.stream, run.previous)) {
-      const message = `Cannot apply command ${run.first} of stream "${run.stream}": ${run.previous} is missing, send again from ${applied + 1}`
+      const message = `Cannot apply command ${run.first} of stream "${run.stream}": command ${run.previous} is missing; resend from ${applied + 1}`
       return { repeated: 0, error: new BrokerError('SEQUENCE_GAP', message, { hint: { applied } }) }
     }
     const stream = known ?? this.#open(run.stream, nowMs, writes)
@@ -106,7 +113,7 @@ export class Streams {
     return { repeated, error: null }
   }
 
-  /** Keeps the answers of a run's fresh part, and drops those that the client has. */
+  /** Caches the responses to a run's new commands, and evicts those that the client has acknowledged. */
   record(run: Run, repeated: number, responses: readonly unknown[], writes: Write[]): void {
     const stream = this.#streams.get(run.stream)!
     const first = run.first + repeated
@@ -129,7 +136,7 @@ export class Streams {
     if (drop > 0) stream.answers.splice(0, drop)
   }
 
-  /** The answers of the first `count` numbers of a run. */
+  /** Returns the cached responses to the first `count` commands of a run. */
   recall(run: Run, count: number): unknown[] {
     const responses = new Array<unknown>(count).fill(LOST)
     for (const each of this.#streams.get(run.stream)!.answers) {
@@ -142,7 +149,7 @@ export class Streams {
     return responses
   }
 
-  /** Gives a split's child the same marks and answers. */
+  /** Copies all marks and cached responses to the new range of a split. */
   copyTo(child: Streams, writes: Write[]): void {
     for (const [name, { mark, answers, count }] of this.#streams) {
       const key = child.#key(name)
@@ -156,7 +163,7 @@ export class Streams {
     }
   }
 
-  /** Takes over what the right side of a merge has applied. */
+  /** Merges in the table of the right range of a merge. */
   absorb(right: Streams, writes: Write[]): void {
     for (const [name, { mark, answers }] of right.#streams) {
       const known = this.#streams.get(name)
@@ -165,7 +172,7 @@ export class Streams {
       stream.mark = united(stream.mark, mark)
       writes.push({ type: 'put', key: stream.key, value: encodeMark(stream.mark) })
       for (const { first, responses } of answers) {
-        // Both have those from before a split that made them two.
+        // Both ranges have the responses that were cached before they split.
         if (stream.answers.some((each) => each.first === first)) continue
         insert(stream.answers, { first, responses })
         stream.count += responses.length
@@ -177,13 +184,13 @@ export class Streams {
   }
 
   #open(name: string, nowMs: number, writes: Write[]): Stream {
-    if (this.#streams.size >= this.#limits.streamsMax) this.#forgetIdle(nowMs, writes)
+    if (this.#streams.size >= this.#limits.streamsMax) this.#evictIdle(nowMs, writes)
     const stream: Stream = { key: this.#key(name), mark: { number: 0, nowMs }, answers: [], count: 0 }
     this.#streams.set(name, stream)
     return stream
   }
 
-  #forgetIdle(nowMs: number, writes: Write[]): void {
+  #evictIdle(nowMs: number, writes: Write[]): void {
     for (const [name, { key, mark, answers }] of this.#streams) {
       if (nowMs - mark.nowMs < this.#limits.idleMsMax) continue
       this.#streams.delete(name)
@@ -204,7 +211,7 @@ function isApplied({ number, open }: Mark, which: number): boolean {
   return which <= number && (open === undefined || !holds(open, which))
 }
 
-/** How many of a run's first commands were applied before: after one that was not, none was. */
+/** Counts the duplicates in a run. They always form a prefix, because commands are applied in order. */
 function countApplied(mark: Mark, run: Run): number {
   if (mark.open === undefined) return Math.max(0, Math.min(run.count, mark.number - run.first + 1))
   let count = 0
@@ -212,13 +219,13 @@ function countApplied(mark: Mark, run: Run): number {
   return count
 }
 
-/** The mark after a run whose first `repeated` commands were applied before. */
+/** Returns the mark after applying a run whose first `repeated` commands are duplicates. */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // Nothing between is still to come, but for what the client says.
+  // Skipped numbers count as applied, except those that the client reports as pending on another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -232,14 +239,14 @@ function united(a: Mark, b: Mark): Mark {
   return open.length === 0 ? mark : { ...mark, open }
 }
 
-/** Of the numbers up to `to`. */
+/** Returns the sequence numbers up to `to` that have not been applied. */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open
   const above: Interval = [number + 1, to]
   return join(open, [above])
 }
 
-/** By number; nearly always the last. */
+/** Inserts responses in sequence order. The position is nearly always the end. */
 function insert(answers: Answers[], added: Answers): void {
   let at = answers.length
   while (at > 0 && answers[at - 1]!.first > added.first) at--

@@ -1,69 +1,82 @@
 import type { Bounds, Cursor, Scan, Write } from '../engine/engine.ts'
 
-/** Services that keep state in ranges, each in a family of its own; `cluster` is the `meta` range. The order is on the wire. */
+/**
+ * The services that store data in ranges, each in its own column family. `cluster` owns the `meta` range. The order is
+ * part of the wire format.
+ */
 export const SERVICE_NAMES = ['dist', 'inbox', 'retain', 'cluster'] as const
 export type ServiceName = (typeof SERVICE_NAMES)[number]
 
 /**
- * A service's logic inside a range: deterministic, run on every replica for every committed entry.
+ * A service's deterministic state machine. It runs on every replica for every committed entry.
  *
- * It reads through `reader` alone and changes nothing but by the writes it returns. Commands are checked before they
- * are proposed; a throw in {@link mutate} halts the range. One entry carries a batch of commands; responses come back
- * in their order.
+ * It must read only through `reader` and change state only through the writes it returns. Commands are validated before
+ * they are proposed, because an exception in {@link mutate} halts the range. One entry carries a batch of commands, and
+ * the responses are returned in the same order.
  */
 export interface Coprocessor<Command, Response, Query, Answer, Effect> {
   readonly service: ServiceName
-  /** Version of this logic, named in every entry. */
+  /** Version of the coprocessor's logic. Every log entry records it. */
   readonly version: number
-  /** The log entry of a batch. What several commands share (a payload) is written once. */
+  /** Encodes a batch of commands for the log. Data that several commands share, such as a payload, is written once. */
   encode(commands: readonly Command[]): Uint8Array
-  /** The reverse; throws BrokerError on damaged bytes. */
+  /** Decodes a batch of commands. Throws a BrokerError if the bytes are corrupt. */
   decode(entry: Uint8Array): Command[]
-  /** True for a command that takes space: refused while the disk is nearly full or behind. Absent = all do. */
+  /**
+   * Whether a command needs disk space, and so is rejected while the disk is almost full or overloaded. If omitted, all
+   * commands do.
+   */
   grows?(command: Command): boolean
   /**
-   * Where a cut near `key`, which may be any bytes, may lie: the start of what must stay together. What it gives it gives
-   * again for that. Null = nowhere near; absent = at any key.
+   * Returns a valid split key near `key` (which may be arbitrary bytes): the start of a group of keys that must stay in
+   * one range, or null if there is none. Must be idempotent. If omitted, a range can be split at any key.
    */
   cutNear?(key: Uint8Array): Uint8Array | null
   /**
-   * The commands as the leader proposes them, in an entry of the time `nowMs`: clocks of other nodes may be ahead, and what
-   * one says of time is bounded here, once for all replicas. Absent = as they came.
+   * Called by the leader before it proposes commands in an entry with the timestamp `nowMs`. Clamps the timestamps in
+   * them once for all replicas, because the sender's clock may be ahead. If omitted, commands are proposed unchanged.
    */
   dated?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
-  /** Read only; pages by itself: an answer is bounded in bytes and carries where to go on. */
+  /**
+   * Executes a read-only query. It must paginate: each result is bounded in bytes and carries a continuation cursor.
+   */
   query(query: Query, reader: Reader, context: QueryContext): Answer
-  /** What that query will walk over, where that may have been on the disk for long: it is prefetched. Null = nothing. */
+  /** Returns the keys that a query will scan, so that cold data can be prefetched from disk. Null means no prefetch. */
   scanOf?(query: Query): Scan | null
   /**
-   * What is due on the leader (expiry, wills), read from the time index: proposed like any other batch. It may come a
-   * second time, from the next leader or before the first was applied, so {@link mutate} checks that it still is due. At
-   * most `limit` commands; empty where nothing is due.
+   * Returns up to `limit` scheduled commands (expiry, wills) that are due according to the time index. The leader
+   * proposes them like any other batch. A command may be proposed twice, by the next leader or before the first copy is
+   * applied, so {@link mutate} must check that it is still due.
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**
-   * What the range's own records need when the keys of `right` have become its own; deterministic, as {@link mutate}.
-   * `boundary` is the new one. Absent = nothing.
+   * Returns the writes that update the range's own records after it has absorbed the keys of `right`. `boundary` is the
+   * merged boundary. Must be deterministic, like {@link mutate}. If omitted, a merge writes nothing.
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
-  /** When {@link due} should next be asked, ms since 1970; null = not before the next mutation. */
+  /** When {@link due} should next be called, in ms since 1970. Null if nothing can be due before the next mutation. */
   nextDueMs(reader: Reader, boundary: Bounds): number | null
 }
 
-/** The range's keys, and nothing outside its boundary; sees every earlier entry, landed or not. */
+/**
+ * Reads the keys inside the range's boundary. It sees the writes of all earlier entries, even those not yet on disk.
+ */
 export interface Reader {
   get(key: Uint8Array): Uint8Array | undefined
   cursor(bounds?: Bounds): Cursor
 }
 
 export interface MutateContext {
-  /** Time of the entry, ms since 1970: max(the leader's clock, the last entry's). The same on every replica. */
+  /**
+   * Timestamp of the entry in ms since 1970: the later of the leader's clock and the previous entry's timestamp. The
+   * same on every replica.
+   */
   nowMs: number
   /** Log index of the entry. */
   index: number
   boundary: Bounds
-  /** Version of the logic that the entry names, at most {@link Coprocessor.version}; absent = that one. */
+  /** The logic version recorded in the entry. It is at most {@link Coprocessor.version}, which is also the default. */
   logic?: number
 }
 
@@ -74,28 +87,31 @@ export interface QueryContext {
 
 export interface Mutation<Response, Effect> {
   writes: Write[]
-  /** One for each command, in order. */
+  /** One response per command, in order. */
   responses: Response[]
-  /** What the node's host is told once the entry is applied: see {@link RangeObserver}. */
+  /** Passed to the {@link RangeObserver} once the entry is applied. */
   effects: Effect[]
 }
 
 /**
- * The node's side of a service: keeps derived state in memory (the route trie, who waits for which inbox) and performs
- * effects. Called in log order, after the writes are visible to readers and before the command is answered.
+ * The node-local side of a service. It keeps derived state in memory (the route trie, the sessions waiting on each
+ * inbox) and performs effects. It is called in log order, after the writes are readable and before the client gets its
+ * response.
  */
 export interface RangeObserver<Effect> {
-  /** A replica opened here (start, split child, snapshot): read what is needed, in slices if it is much. */
+  /**
+   * A replica was opened, at startup or after a split or snapshot. Load derived state here, in slices if it is large.
+   */
   opened(range: RangeDescriptor, reader: Reader): void
   applied(range: RangeDescriptor, applied: Applied<Effect>): void
   /**
-   * `parent` ended at `child.start`; both are in their new form. Derived state need not change. A service without this
-   * is told `opened(child)`.
+   * `parent` was split at `child.start`; both descriptors are the new ones. Derived state need not change. If omitted,
+   * `opened(child)` is called instead.
    */
   split?(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void
   /**
-   * `left` goes on with the keys of `right`, which is no more; `reader` is the left one's. Derived state need not change.
-   * A service without this is told `closed(right)`, then `opened(left)` again.
+   * `right` was merged into `left`, and `reader` reads the merged range. Derived state need not change. If omitted,
+   * `closed(right)` and then `opened(left)` are called instead.
    */
   merged?(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void
   /** The replica moved away or was closed. */
@@ -107,12 +123,12 @@ export interface Applied<Effect> {
   nowMs: number
   writes: readonly Write[]
   effects: readonly Effect[]
-  /** True where this replica led when the entry was applied: effects that act on the world run there alone. */
+  /** Whether this replica was the leader when the entry was applied. Only the leader performs external side effects. */
   leader: boolean
   reader: Reader
 }
 
-/** Generation of a range's boundary (`version`) and of its replicas (`confVersion`). */
+/** The versions of a range's boundary (`version`) and of its replica set (`confVersion`). */
 export interface Epoch {
   version: number
   confVersion: number
@@ -120,7 +136,7 @@ export interface Epoch {
 
 export interface Replica {
   store: string
-  /** Never used twice in a range. */
+  /** The replica id. It is never reused within a range. */
   replica: number
   role: 'voter' | 'learner'
 }

@@ -5,53 +5,56 @@ import type { Interval, Intervals } from './intervals.ts'
 import { decodeDescriptor, encodeDescriptor } from './schema.ts'
 import { ByteReader, ByteWriter } from './wire.ts'
 
-/** What a range's log carries. Everything that decides the outcome is in it, so that every replica comes out the same. */
+/** An entry in a range's log. It contains every input that affects the result, so all replicas reach the same state. */
 export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
 
-/** See {@link MergeState}: the first four are the left range's, the last two the right one's. */
+/**
+ * The entries of the merge protocol; see {@link MergeState}. `freeze` and `thaw` go in the right range's log, the
+ * others in the left range's.
+ */
 export type MergeEntry = MergeBeginEntry | MergeCommitEntry | MergeDecisionEntry | FreezeEntry | ThawEntry
 
 interface EntryHead {
-  /** Version of the coprocessor's logic that must apply it. */
+  /** Version of the coprocessor logic that must be used to apply the entry. */
   logic: number
-  /** Time of the entry, ms since 1970: max(the leader's clock, the last entry's). */
+  /** Timestamp in ms since 1970: the later of the leader's clock and the previous entry's timestamp. */
   nowMs: number
-  /** The boundary's generation that it was proposed for: refused where another one holds by now. */
+  /** The boundary version at proposal time. The entry is rejected if the version has changed when it is applied. */
   epochVersion: number
 }
 
 export interface CommandsEntry<Command> extends EntryHead {
   type: 'commands'
   runs: readonly Run[]
-  /** Those of all runs, in their order. */
+  /** The commands of all runs, concatenated in order. */
   commands: readonly Command[]
 }
 
-/** Ends the range at `key`; `child` is the id of the range that goes on from there. */
+/** Splits the range at `key`. `child` is the id of the new range, which starts at that key. */
 export interface SplitEntry extends EntryHead {
   type: 'split'
   key: Uint8Array
   child: string
 }
 
-/** The neighbour that begins where this range ends is to be taken over. */
+/** Starts an attempt to merge the right neighbour into this range. */
 export interface MergeBeginEntry extends EntryHead {
   type: 'merge-begin'
   right: string
-  /** The right one's boundary's generation. */
+  /** The right range's boundary version. */
   version: number
-  /** The generation of this range's replicas that it was proposed for. */
+  /** This range's replica set version at proposal time. */
   confVersion: number
-  /** Where the right one's replicas are. */
+  /** The stores that hold the right range's replicas. */
   stores: readonly string[]
 }
 
-/** The right range is a part of this one: where it was proposed, all replicas of the right one have its log up to `index`. */
+/** Completes a merge. It is proposed only once all replicas of the right range have persisted its log up to `index`. */
 export interface MergeCommitEntry extends EntryHead {
   type: 'merge-commit'
-  /** As frozen. */
+  /** The right range's descriptor when it was frozen. */
   right: RangeDescriptor
-  /** Of the entry that froze it. */
+  /** Log index of the right range's `freeze` entry. */
   index: number
   term: number
 }
@@ -62,36 +65,39 @@ export interface MergeDecisionEntry extends EntryHead {
   version: number
 }
 
-/** From here on nothing is applied: the range is to become a part of `left`. */
+/** Stops the range from applying further entries, so that it can be merged into `left`. */
 export interface FreezeEntry extends EntryHead {
   type: 'freeze'
   left: string
   confVersion: number
 }
 
-/** The range goes on, in its next generation. */
+/** Unfreezes the range after a cancelled merge and increments its boundary version. */
 export interface ThawEntry extends EntryHead {
   type: 'thaw'
 }
 
 /**
- * Commands of one client's numbered stream: the numbers `first` to `first + count - 1`.
+ * Consecutive commands from one client stream, with the sequence numbers `first` to `first + count - 1`.
  *
- * `previous` is the number that must have been applied before: the one of the client's command before, where there is
- * one unanswered, else the last answered. Numbers in between belong to no one (given up, or another range's since a
- * split).
+ * `previous` must have been applied before them. It is the number of the client's preceding command if that is still
+ * pending, and otherwise the last acknowledged number. Numbers in between were abandoned, or went to another range
+ * after a split.
  */
 export interface Run {
-  /** Unique for ever: the client's incarnation, and a counter. Empty: the range's own timed work, without numbers. */
+  /**
+   * Globally unique stream id: the client's incarnation plus a counter. Empty for the range's own scheduled commands,
+   * which have no sequence numbers.
+   */
   stream: string
   previous: number
   first: number
   count: number
-  /** The client has every answer up to here: they need not be kept. */
+  /** The client has received all responses up to this number, so they can be evicted from the cache. */
   answered: number
   /**
-   * Of the numbers between `previous` and `first` those that are on their way to another range, since a split: after a
-   * merge they may come here.
+   * The numbers between `previous` and `first` that are pending on another range after a split. They may arrive at this
+   * range after a merge.
    */
   apart?: Intervals
 }
@@ -108,7 +114,7 @@ const KINDS = [
   'thaw',
 ] as const
 
-/** Whether the bytes of an entry are a merge's commit, without reading all of them. */
+/** Whether an encoded entry is a `merge-commit`. Reads only the type byte. */
 export function isMergeCommit(bytes: Uint8Array): boolean {
   return KINDS[bytes[1] ?? 0] === 'merge-commit'
 }
@@ -124,7 +130,7 @@ export function encodeEntry<Command>(
   writer.varint(entry.nowMs)
   writer.varint(entry.epochVersion)
   if (entry.type !== 'commands') {
-    encodeAct(writer, entry)
+    encodeAdminEntry(writer, entry)
     return writer.finish()
   }
   writer.varint(entry.runs.length)
@@ -141,8 +147,8 @@ export function encodeEntry<Command>(
 }
 
 /**
- * @param logicMax commands for a later version of the logic are not read, as there may be new ones among them: the range
- *   halts on their entry
+ * @param logicMax the highest supported logic version. Commands of a later version may be unknown and are not decoded;
+ * the range halts on their entry.
  */
 export function decodeEntry<Command>(
   bytes: Uint8Array,
@@ -153,11 +159,11 @@ export function decodeEntry<Command>(
   const format = reader.u8()
   const type = KINDS[reader.u8()]
   if (format !== FORMAT || type === undefined) {
-    throw new BrokerError('STORAGE_FAILED', `Cannot read an entry of format ${format}: it is not known here`)
+    throw new BrokerError('STORAGE_FAILED', `Cannot read a range entry: unsupported format ${format} or entry type`)
   }
   const head = { logic: reader.varint(), nowMs: reader.varint(), epochVersion: reader.varint() }
   if (type !== 'commands') {
-    const entry = decodeAct(reader, type, head)
+    const entry = decodeAdminEntry(reader, type, head)
     reader.end()
     return entry
   }
@@ -178,7 +184,7 @@ export function decodeEntry<Command>(
   return { type, ...head, runs, commands }
 }
 
-function encodeAct(writer: ByteWriter, entry: SplitEntry | MergeEntry): void {
+function encodeAdminEntry(writer: ByteWriter, entry: SplitEntry | MergeEntry): void {
   switch (entry.type) {
     case 'split':
       writer.bytes(entry.key)
@@ -208,7 +214,7 @@ function encodeAct(writer: ByteWriter, entry: SplitEntry | MergeEntry): void {
   }
 }
 
-function decodeAct(
+function decodeAdminEntry(
   reader: ByteReader,
   type: (SplitEntry | MergeEntry)['type'],
   head: EntryHead,
@@ -239,7 +245,7 @@ function decodeAct(
   }
 }
 
-/** At the end, and only where there is any: nearly no run has it. */
+/** Appends the `apart` intervals of the runs that have any. Almost no run does, so they form an optional trailer. */
 function encodeApart(writer: ByteWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {
     if (apart === undefined || apart.length === 0) return
@@ -260,7 +266,10 @@ function decodeApart(reader: ByteReader, runs: Run[]): void {
   }
 }
 
-/** The entry's own array where nothing is repeated or refused, which is nearly always. */
+/**
+ * Returns the commands that are neither duplicates nor rejected. In the common case that is the entry's own array,
+ * uncopied.
+ */
 export function freshCommands<Command>(
   entry: CommandsEntry<Command>,
   admissions: readonly { repeated: number; error: BrokerError | null }[],

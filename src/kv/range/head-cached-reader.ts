@@ -3,21 +3,20 @@ import type { Bounds, Cursor, Write } from '../engine/engine.ts'
 import type { Reader } from './coprocessor.ts'
 
 /**
- * Reads an index whose first entry is asked for again and again, and from whose front most entries go: what is due next.
+ * A reader that caches the first key of a queue-like index, such as the time index of scheduled commands.
  *
- * An engine keeps a mark for each deleted key until it merges its files, and a cursor passes them all: after ten thousand
- * clients had come back before their sessions ended, each look took 10 ms. So the next cursor with the same start begins
- * where the last one found the first key, or at the first one that was {@link wrote written} before it since. While that
- * key stays, it is told without a look: a cursor has its price, and under load each range is asked fifty times
- * a second.
+ * The engine keeps a tombstone for each deleted key until compaction, and a cursor must skip them all: after 10,000
+ * cancelled session expiries, finding the first key took 10 ms. So a cursor with the same start key resumes at the
+ * previous head, or at an earlier key {@link wrote written} since. While the head key exists, it is returned without
+ * opening an engine cursor, because under load each range is polled 50 times a second.
  */
 export class FrontReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
-  /** From `#start` to here there is no key; undefined: not known. */
-  #front: Uint8Array | undefined
-  /** There is one at `#front`; false: not known. */
-  #there = false
+  /** No key exists between `#start` and this key. Undefined if unknown. */
+  #head: Uint8Array | undefined
+  /** True if the key `#head` is known to exist. */
+  #headExists = false
 
   constructor(below: Reader) {
     this.below = below
@@ -27,71 +26,71 @@ export class FrontReader implements Reader {
     return this.below.get(key)
   }
 
-  /** It sees what is written until it goes beyond the first key: for use within one turn. */
+  /** The cursor sees new writes until it moves past the first key, so use it only within one loop iteration. */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
     if (start === undefined || end === undefined) return this.below.cursor(bounds)
-    if (this.#start === undefined || compareBytes(start, this.#start) !== 0) this.#forget()
+    if (this.#start === undefined || compareBytes(start, this.#start) !== 0) this.#invalidate()
     this.#start = start
-    return new FrontCursor({
+    return new HeadCursor({
       known: this.#known(end),
-      open: () => this.below.cursor({ start: laterStart(start, this.#front), end }),
+      open: () => this.below.cursor({ start: laterStart(start, this.#head), end }),
       found: (key) => {
         if (this.#start !== start) return
-        this.#front = key?.slice() ?? laterStart(this.#front, end)
-        this.#there = key !== null
+        this.#head = key?.slice() ?? laterStart(this.#head, end)
+        this.#headExists = key !== null
       },
     })
   }
 
-  /** These are visible below from now on. */
+  /** Updates the cached head for writes that have just become visible in the underlying reader. */
   wrote(writes: readonly Write[]): void {
     for (const write of writes) {
-      if (this.#front === undefined) return
+      if (this.#head === undefined) return
       if (write.type === 'deleteRange') {
-        if (compareBytes(write.start, this.#front) <= 0) this.#there = false
+        if (compareBytes(write.start, this.#head) <= 0) this.#headExists = false
         continue
       }
-      const order = compareBytes(write.key, this.#front)
+      const order = compareBytes(write.key, this.#head)
       if (order > 0) continue
-      if (order === 0) this.#there = write.type === 'put'
+      if (order === 0) this.#headExists = write.type === 'put'
       else if (write.type === 'put' && compareBytes(write.key, this.#start!) >= 0) {
-        this.#front = write.key
-        this.#there = true
+        this.#head = write.key
+        this.#headExists = true
       }
     }
   }
 
-  #forget(): void {
-    this.#front = undefined
-    this.#there = false
+  #invalidate(): void {
+    this.#head = undefined
+    this.#headExists = false
   }
 
-  /** The first key before `end`; null where there is none; undefined: not known. */
+  /** Returns the cached first key before `end`: null if there is none, undefined if unknown. */
   #known(end: Uint8Array): Uint8Array | null | undefined {
-    if (this.#front === undefined) return undefined
-    if (compareBytes(this.#front, end) >= 0) return null
-    return this.#there ? this.#front : undefined
+    if (this.#head === undefined) return undefined
+    if (compareBytes(this.#head, end) >= 0) return null
+    return this.#headExists ? this.#head : undefined
   }
 }
 
-interface FrontCursorOptions {
+interface HeadCursorOptions {
   known: Uint8Array | null | undefined
   open(): Cursor
-  /** The first key that it comes to by {@link Cursor.next}, or null where there is none. */
+  /** Reports the first key found by {@link Cursor.next}, or null if there is none. */
   found(key: Uint8Array | null): void
 }
 
-/** Opens the cursor below only for what is not known. */
-class FrontCursor implements Cursor {
-  readonly #options: FrontCursorOptions
+/** A cursor that opens the underlying cursor only when the cached head is not enough. */
+class HeadCursor implements Cursor {
+  readonly #options: HeadCursorOptions
   #below: Cursor | null = null
-  /** Nobody has moved it yet. */
+  /** True until the cursor is first moved. */
   #fresh = true
-  /** It stands on this one, and the cursor below is not open. */
+  /** The current key, while it comes from the cache and the underlying cursor is not open. */
   #known: Uint8Array | null = null
 
-  constructor(options: FrontCursorOptions) {
+  constructor(options: HeadCursorOptions) {
     this.#options = options
   }
 
@@ -133,7 +132,7 @@ class FrontCursor implements Cursor {
     this.#below?.close()
   }
 
-  /** Where this one stands. */
+  /** Returns the underlying cursor, opening it at the current position if necessary. */
   #opened(): Cursor {
     this.#fresh = false
     if (this.#below !== null) return this.#below

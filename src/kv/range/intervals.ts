@@ -1,7 +1,7 @@
-/** The integers from the first to the second, both included. */
+/** A closed interval of integers. */
 export type Interval = readonly [from: number, to: number]
 
-/** Sorted, without overlaps. */
+/** Sorted, non-overlapping intervals. */
 export type Intervals = readonly Interval[]
 
 export const NO_INTERVALS: Intervals = []
@@ -11,7 +11,7 @@ export function holds(intervals: Intervals, number: number): boolean {
   return false
 }
 
-/** What is in both. */
+/** Returns the intersection of two sets of intervals. */
 export function intersect(a: Intervals, b: Intervals): Intervals {
   const both: Interval[] = []
   let i = 0
@@ -26,7 +26,7 @@ export function intersect(a: Intervals, b: Intervals): Intervals {
   return both
 }
 
-/** What is left of `intervals` without the integers from `from` to `to`. */
+/** Returns `intervals` minus the closed interval [`from`, `to`]. */
 export function without(intervals: Intervals, from: number, to: number): Intervals {
   if (from > to || intervals.length === 0) return intervals
   const left: Interval[] = []
@@ -37,7 +37,7 @@ export function without(intervals: Intervals, from: number, to: number): Interva
   return left
 }
 
-/** Both together; they have no integer in common. */
+/** Returns the union of two disjoint sets of intervals. */
 export function join(a: Intervals, b: Intervals): Intervals {
   if (a.length === 0) return b
   return b.length === 0 ? a : [...a, ...b].sort((x, y) => x[0] - y[0])

@@ -5,33 +5,33 @@ import type { MergeEntry } from './entry.ts'
 import { ByteReader, ByteWriter } from './wire.ts'
 
 /**
- * A range's part in a merge with a neighbour: a part of its applied state, the same on every replica.
+ * A range's state in the merge protocol. It is part of the replicated state.
  *
- *     left    none -> taking -> none, with the right one's keys          by `merge-commit`
- *                       '----> taking, cancelled -> none                 by `merge-cancel`, `merge-end`
- *     right   none -> frozen -> gone                                     by `freeze`, and the left one's commit
- *                       '----> none, of the next version                 by `thaw`
+ *     left    none -> taking -> none, with the right range's keys        by `merge-commit`
+ *                        '----> taking, cancelled -> none                 by `merge-cancel`, `merge-end`
+ *     right   none -> frozen -> removed                                  by `freeze`, then the left range's commit
+ *                        '----> none, with the next boundary version      by `thaw`
  *
- * The left one's log alone decides: a commit counts only while the attempt is neither cancelled nor ended there. The right
- * one is thawed only when the left one's log says cancelled, and the left one forgets the attempt only when the right
- * one's version is a later one, by which the attempt can never freeze it again.
+ * Only the left range's log decides the outcome: a commit takes effect only if the attempt has not been cancelled or
+ * ended there. The right range is thawed only after the left range has logged the cancellation. The left range forgets
+ * the attempt only after the right range's version has increased, so a delayed message cannot freeze it again.
  */
 export interface MergeState {
   taking: Taking | null
   frozen: Frozen | null
 }
 
-/** The neighbour that begins where this range ends is to become a part of it. */
+/** The left range's record of an attempt to absorb its right neighbour. */
 export interface Taking {
   right: string
-  /** Its boundary's generation: with the two ids, the attempt's name. */
+  /** The right range's boundary version. Together with the two range ids, it identifies the attempt. */
   version: number
-  /** Where its replicas are; also this range's. */
+  /** The stores that hold the replicas of both ranges. */
   stores: readonly string[]
   cancelled: boolean
 }
 
-/** Nothing was applied since the entry at `index`, but what ends this. */
+/** The right range's record of being frozen by the entry at `index`. After that entry only `thaw` takes effect. */
 export interface Frozen {
   left: string
   index: number
@@ -64,7 +64,7 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
   const reader = new ByteReader(bytes)
   const format = reader.u8()
   if (format !== FORMAT) {
-    throw new BrokerError('STORAGE_FAILED', `Cannot read a merge of format ${format}: it is not known here`)
+    throw new BrokerError('STORAGE_FAILED', `Cannot read a merge state: unsupported format ${format}`)
   }
   const bits = reader.u8()
   const cancelled = (bits & 4) !== 0
@@ -79,7 +79,10 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
   return { taking, frozen }
 }
 
-/** What an entry makes of the range, or why it counts for nothing. The boundary's generation is checked already. */
+/**
+ * Applies a merge entry. Returns the new descriptor and state, or the reason why the entry is rejected. The caller has
+ * already checked the boundary version.
+ */
 export function applyMerge(
   descriptor: RangeDescriptor,
   state: MergeState,
@@ -90,14 +93,14 @@ export function applyMerge(
   const { epoch } = descriptor
   switch (entry.type) {
     case 'merge-begin': {
-      if (taking !== null) return `its attempt to take over range "${taking.right}" has not come to its end`
-      if (entry.confVersion !== epoch.confVersion) return 'its replicas are others by now'
+      if (taking !== null) return `its merge with range "${taking.right}" is still in progress`
+      if (entry.confVersion !== epoch.confVersion) return 'its replica set has changed'
       const { right, version, stores } = entry
       return { descriptor, state: { taking: { right, version, stores, cancelled: false }, frozen } }
     }
     case 'freeze': {
-      if (taking !== null) return `it is about to take over range "${taking.right}" itself`
-      if (entry.confVersion !== epoch.confVersion) return 'its replicas are others by now'
+      if (taking !== null) return `it is already merging with range "${taking.right}"`
+      if (entry.confVersion !== epoch.confVersion) return 'its replica set has changed'
       return { descriptor, state: { taking, frozen: { left: entry.left, index } } }
     }
     case 'thaw':
@@ -106,10 +109,10 @@ export function applyMerge(
         state: { taking, frozen: null },
       }
     case 'merge-cancel':
-      if (!isAttempt(taking, entry) || taking.cancelled) return 'the attempt is decided'
+      if (!isAttempt(taking, entry) || taking.cancelled) return 'the merge was already committed or cancelled'
       return { descriptor, state: { taking: { ...taking, cancelled: true }, frozen } }
     case 'merge-end':
-      if (!isAttempt(taking, entry) || !taking.cancelled) return 'the attempt is not one that was cancelled'
+      if (!isAttempt(taking, entry) || !taking.cancelled) return 'the merge was not cancelled'
       return { descriptor, state: { taking: null, frozen } }
     case 'merge-commit': {
       const objection = commitObjection(descriptor, taking, entry.right)
@@ -123,12 +126,12 @@ export function applyMerge(
   }
 }
 
-/** Why the left range does not become one with `right`; null where it does. */
+/** Returns the reason why the merge with `right` cannot be committed, or null if it can. */
 function commitObjection(left: RangeDescriptor, taking: Taking | null, right: RangeDescriptor): string | null {
   if (!isAttempt(taking, { right: right.id, version: right.epoch.version }) || taking.cancelled) {
-    return 'the attempt is decided'
+    return 'the merge was already committed or cancelled'
   }
-  if (!meet(left, right)) return 'they are no neighbours'
+  if (!meet(left, right)) return 'the ranges are not adjacent'
   return sameStores(left, right) ? null : 'their replicas are not on the same stores'
 }
 

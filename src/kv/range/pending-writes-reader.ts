@@ -4,27 +4,28 @@ import type { Reader } from './coprocessor.ts'
 
 interface Pending {
   readonly key: Uint8Array
-  /** Null where the key is deleted. */
+  /** Null if the key is deleted. */
   readonly value: Uint8Array | null
-  /** Another key of the same hash. */
+  /** The next key with the same hash. */
   readonly next: Pending | null
 }
 
 /**
- * A reader that shows, over what has landed in the engine, the writes of earlier entries that have not.
+ * A reader that overlays the engine's contents with the writes of applied entries that have not been written yet.
  *
- * The usual turn applies one entry and lands it: then nothing is ever indexed here, and reads go straight through.
+ * Usually one entry is applied and written before the next is applied. Then no index is built and reads go straight to
+ * the engine.
  */
 export class Overlay implements Reader {
   readonly #below: Reader
   /** Writes by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
-  /** How many of the entries are in the index. */
+  /** How many of `#entries` have been added to `#pending` and `#deleted`. */
   #indexed = 0
-  /** By hash of the key. */
+  /** Pending writes by key hash. */
   #pending = new Map<number, Pending>()
   #deleted: { start: Uint8Array; end: Uint8Array }[] = []
-  /** The pending keys in order, until the next change; cursors keep theirs. */
+  /** The pending writes sorted by key, cached until the next change. Open cursors keep their own reference. */
   #sorted: readonly Pending[] | null = null
 
   constructor(below: Reader) {
@@ -35,7 +36,7 @@ export class Overlay implements Reader {
     if (writes.length > 0) this.#entries.push({ index, writes })
   }
 
-  /** The entries up to `index` are in the engine now. */
+  /** Drops the writes of entries up to `index`, which the engine now has. */
   landed(index: number): void {
     const kept = this.#entries.filter((entry) => entry.index > index)
     if (kept.length === this.#entries.length) return
@@ -81,7 +82,7 @@ export class Overlay implements Reader {
 
   #put(key: Uint8Array, value: Uint8Array | null): void {
     const hash = hashOfKey(key)
-    // A new object: open cursors keep the old one.
+    // Create a new object, because open cursors still refer to the old one.
     this.#pending.set(hash, { key, value, next: without(this.#pending.get(hash) ?? null, key) })
   }
 
@@ -106,13 +107,13 @@ function without(first: Pending | null, key: Uint8Array): Pending | null {
   return { key: first.key, value: first.value, next: without(first.next, key) }
 }
 
-/** Merges the landed keys with the pending ones; a pending key hides a landed one. */
+/** Merges the engine's keys with the pending writes. A pending write takes precedence. */
 class OverlayCursor implements Cursor {
   readonly #below: Cursor
   readonly #pending: readonly Pending[]
   readonly #deleted: readonly { start: Uint8Array; end: Uint8Array }[]
   readonly #bounds: Bounds
-  /** Index into the pending keys: the next one at or after the position. */
+  /** Index of the first pending key at or after the cursor's position. */
   #at = 0
   #state: 'fresh' | 'below' | 'pending' | 'lost' = 'fresh'
 
@@ -182,7 +183,7 @@ class OverlayCursor implements Cursor {
     return this.#settle()
   }
 
-  /** Stands on the least key of both sides that is not deleted. */
+  /** Moves to the smallest key of either source that is not deleted. */
   #settle(): boolean {
     for (;;) {
       const pending = this.#pending[this.#at]

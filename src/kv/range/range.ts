@@ -25,47 +25,47 @@ export interface RangeOptions<Command, Response, Query, Answer, Effect> {
   coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
   descriptor: RangeDescriptor
   applied: AppliedState
-  /** The landed keys of the service's family, unbounded. */
+  /** Reads the service's whole column family from the engine, without pending writes. */
   landed: Reader
-  /** Null: answers are not written, and a repetition after a restart may have lost its answer. */
+  /** If null, responses are not persisted, so a command retried after a restart may not get its original response. */
   codec: AnswerCodec | null
   limits?: Partial<StreamLimits>
-  /** Its part in a merge; default none. */
+  /** The stored merge state. Default: no merge in progress. */
   merge?: MergeState
 }
 
-/** The right range of a merge, on this store: all of its log up to the entry that froze it is applied, and has landed. */
+/** The local replica of the right range of a merge, with its log applied and written up to the `freeze` entry. */
 export interface FrozenRange {
   readonly applied: AppliedState
   readonly streams: Streams
 }
 
-/** What is proposed, before it has a head. */
+/** A merge entry without its header fields. */
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
 
-/** Index of the state that a range begins with: there is no entry before the next one. */
+/** Log index of a new range's initial state. The first entry has the next index. */
 export const FIRST_INDEX = 1
 
-interface Shown {
+interface Published {
   descriptor: RangeDescriptor
   children: readonly RangeDescriptor[]
 }
 
-/** Recent children that a client with an old map is told of. */
+/** How many recent split children an EPOCH_MISMATCH error lists for a client with a stale range cache. */
 const CHILDREN_MAX = 16
 
 /**
- * One replica of one range, as a pure state machine over its log: the same entries give the same writes, answers and
- * hash on every replica.
+ * The state machine of one replica of a range. It is pure: the same entries produce the same writes, responses and hash
+ * on every replica.
  *
- *     check -> propose -> (the host commits the entry) -> apply -> (the host lands the writes) -> landed
+ *     check -> propose -> (Raft commits the entry) -> apply -> (the store writes the batch) -> persisted
  *
- * It reads through the engine and writes nothing: an {@link Outcome} says what to write. Between `apply` and `landed`
- * the overlay shows the entry's writes to the entries after it, and, if the entry is committed, to all readers.
+ * It reads from the engine but never writes; an {@link Outcome} lists the writes. Until the engine has them, an overlay
+ * makes them visible to later entries and, if the entry is committed, to queries.
  *
- * An entry may be applied before it is committed where its commitment is certain once it is written, and its writes are
- * in the same batch: a sole voter's. Then nobody else sees them before they have landed.
+ * A single voter may apply an entry before it is committed, because persisting the entry commits it and its writes are
+ * in the same batch. Queries do not see those writes until the batch is written.
  */
 export class Range<Command, Response, Query, Answer, Effect> {
   readonly streams: Streams
@@ -78,16 +78,19 @@ export class Range<Command, Response, Query, Answer, Effect> {
   #halted: string | null = null
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
-  /** The descriptors as landed: a child is served from then on, so nobody hears of it before. */
-  #shown: Shown
-  /** What is to be shown when the entry at `index` has landed, oldest first. */
-  #unshown: { index: number; shown: Shown }[] = []
-  /** The boundary's keys with the writes of all entries applied. */
+  /**
+   * The descriptors that clients see. They change only after the entry is written, because a split's child is not
+   * served before then.
+   */
+  #published: Published
+  /** Descriptor changes to publish once the entry at `index` is written, oldest first. */
+  #unpublished: { index: number; shown: Published }[] = []
+  /** Reads the keys inside the boundary, including the writes of all applied entries. */
   #reader: Reader
-  #front: FrontReader
-  /** The keys within the landed boundary: with the writes that have not landed, and without. */
-  #shownReaders: { over: Reader; landed: Reader }
-  #landedIndex: number
+  #headCache: FrontReader
+  /** Readers limited to the published boundary, with and without pending writes. */
+  #publishedReaders: { over: Reader; landed: Reader }
+  #persistedIndex: number
   /** Entries up to this index were applied before they were committed. */
   #aheadIndex: number
   readonly #visible: Reader = {
@@ -101,28 +104,31 @@ export class Range<Command, Response, Query, Answer, Effect> {
     this.#overlay = new Overlay(options.landed)
     this.#descriptor = options.descriptor
     this.#merge = options.merge ?? NO_MERGE
-    this.#shown = { descriptor: options.descriptor, children: [] }
+    this.#published = { descriptor: options.descriptor, children: [] }
     this.#reader = new BoundedReader(this.#overlay, options.descriptor)
-    this.#front = new FrontReader(this.#reader)
-    this.#shownReaders = this.#readersWithin(options.descriptor)
+    this.#headCache = new FrontReader(this.#reader)
+    this.#publishedReaders = this.#readersWithin(options.descriptor)
     this.#applied = options.applied
-    this.#landedIndex = options.applied.index
+    this.#persistedIndex = options.applied.index
     this.#aheadIndex = options.applied.index
     this.#appliedKey = appliedKey(options.descriptor.service, options.descriptor.id)
     this.streams = streams ?? this.#newStreams(options.descriptor.id)
   }
 
-  /** Whether an entry may be applied before it is committed: what is seen is never hidden again. */
+  /**
+   * Whether the next entry may be applied before it is committed. False if that would hide pending writes that queries
+   * can already see.
+   */
   get mayGoAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
   }
 
-  /** As landed. */
+  /** The descriptor as of the last entry written to the engine. */
   get descriptor(): RangeDescriptor {
-    return this.#shown.descriptor
+    return this.#published.descriptor
   }
 
-  /** As applied: who the replicas are. */
+  /** The descriptor as of the last applied entry, with the current replica set. */
   get latest(): RangeDescriptor {
     return this.#descriptor
   }
@@ -131,39 +137,42 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return this.#applied
   }
 
-  /** Why this range applies nothing any more; null while it does. */
+  /** The reason why the range has stopped applying entries, or null if it is running. */
   get halted(): string | null {
     return this.#halted
   }
 
-  /** Its part in a merge, as applied. */
+  /** The merge state as of the last applied entry. */
   get merge(): MergeState {
     return this.#merge
   }
 
-  /** Nothing is applied or answered any more. */
+  /** Stops the range from applying entries and serving requests. */
   halt(reason: string): void {
     this.#halted ??= reason
   }
 
-  /** The keys of the boundary as of what is committed; stays the same object, and follows the boundary. */
+  /** Reads the range's committed state. The object stays the same when the boundary changes. */
   get reader(): Reader {
     return this.#visible
   }
 
-  /** {@link reader} for what was applied when the boundary was that of `descriptor`. */
+  /** Like {@link reader}, but limited to the boundary of `descriptor`. */
   readerAs(descriptor: RangeDescriptor): Reader {
-    if (descriptor.epoch.version === this.#shown.descriptor.epoch.version) return this.#visible
+    if (descriptor.epoch.version === this.#published.descriptor.epoch.version) return this.#visible
     const { over, landed } = this.#readersWithin(descriptor)
-    return this.#aheadIndex > this.#landedIndex ? landed : over
+    return this.#aheadIndex > this.#persistedIndex ? landed : over
   }
 
-  /** All that was applied has landed. */
+  /** Whether the writes of all applied entries are in the engine. */
   get settled(): boolean {
-    return this.#landedIndex >= this.#applied.index
+    return this.#persistedIndex >= this.#applied.index
   }
 
-  /** Why commands for `keys` that were routed by `epochVersion` may not be proposed; null where they may. */
+  /**
+   * Checks that commands for `keys`, routed with boundary version `epochVersion`, may be proposed. Returns the error,
+   * or null.
+   */
   check(epochVersion: number, keys: readonly Uint8Array[]): BrokerError | null {
     if (this.#halted !== null) return this.#haltedError()
     if (epochVersion !== this.#descriptor.epoch.version) return this.#epochError()
@@ -174,21 +183,21 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return null
   }
 
-  /** The entry that carries `commands`. */
+  /** Builds the log entry for `commands`. */
   propose(runs: readonly Run[], commands: readonly Command[], nowMs: number): CommandsEntry<Command> {
     const head = this.#head(nowMs)
     return { type: 'commands', ...head, runs, commands: this.#coprocessor.dated?.(commands, head.nowMs) ?? commands }
   }
 
-  /** The entry that ends this range at `key`; throws where that leaves nothing on one side. */
+  /** Builds the entry that splits the range at `key`. Throws if either side would be empty. */
   proposeSplit(key: Uint8Array, child: string, nowMs: number): SplitEntry {
     const { start, end, id } = this.#descriptor
     const objection = this.#splitObjection()
     if (objection !== null) throw objection
     if (!within(key, this.#descriptor) || compareBytes(key, start ?? new Uint8Array(0)) === 0) {
-      throw new BrokerError('INVALID_ARGUMENT', `Cannot split range "${id}": the key is not inside of its boundary`)
+      throw new BrokerError('INVALID_ARGUMENT', `Cannot split range "${id}": the split key is not inside the range`)
     }
-    assert(end === undefined || compareBytes(key, end) < 0, 'A split key lies before the end')
+    assert(end === undefined || compareBytes(key, end) < 0, 'The split key must be before the end of the range')
     return { type: 'split', ...this.#head(nowMs), key, child }
   }
 
@@ -196,7 +205,7 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return { ...step, ...this.#head(nowMs) }
   }
 
-  /** Whether the entry makes `entry.right` a part of this range: then it is applied with {@link FrozenRange}. */
+  /** Whether this `merge-commit` will take effect. If so, {@link apply} needs the {@link FrozenRange}. */
   takes(entry: MergeCommitEntry): boolean {
     if (this.#halted !== null || entry.logic > this.#coprocessor.version || this.#merge.frozen !== null) return false
     if (entry.epochVersion !== this.#descriptor.epoch.version) return false
@@ -204,46 +213,49 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   /**
-   * Applies an entry. Entries come in log order, each once. `ahead`: before it is committed, see
-   * {@link mayGoAhead}. `right`: of a merge's commit that {@link takes} effect.
+   * Applies an entry. Each entry must be applied once, in log order.
+   *
+   * @param ahead the entry is not committed yet; see {@link mayGoAhead}
+   * @param right the right range, for a `merge-commit` that {@link takes} effect
    */
   apply(entry: Entry<Command>, ahead = false, right: FrozenRange | null = null): Outcome<Response, Effect> {
-    if (ahead) this.#goAhead()
+    if (ahead) this.#markAppliedAhead()
     const runs = entry.type === 'commands' ? entry.runs : []
     if (this.#halted === null && entry.logic > this.#coprocessor.version) {
-      this.#halted = `its log needs version ${entry.logic} of the ${this.#coprocessor.service} logic, this node has ${this.#coprocessor.version}: upgrade it`
+      this.#halted = `its log needs version ${entry.logic} of the ${this.#coprocessor.service} logic, but this node has version ${this.#coprocessor.version}; upgrade this node`
     }
-    if (this.#halted !== null) return this.#refused(runs, this.#haltedError())
+    if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // Not even time goes on: replicas that have come further must not differ.
-      return this.#advance(this.#refused(runs, this.#frozenError()), this.#applied.nowMs)
+      // A frozen range does not even advance its time, so its state is the same however many entries a replica has
+      // applied.
+      return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)
-    if (isOld) return this.#advance(this.#refused(runs, this.#epochError()), nowMs)
+    if (isOld) return this.#advance(this.#emptyOutcome(runs, this.#epochError()), nowMs)
     if (entry.type === 'split') return this.#split(entry, nowMs)
     try {
-      return entry.type === 'commands' ? this.#mutate(entry, nowMs) : this.#takePart(entry, nowMs, right)
+      return entry.type === 'commands' ? this.#mutate(entry, nowMs) : this.#applyMergeEntry(entry, nowMs, right)
     } catch (error) {
       this.#halted = `entry ${this.#applied.index + 1} cannot be applied: ${error instanceof Error ? error.message : error}`
-      return this.#refused(runs, this.#haltedError(error))
+      return this.#emptyOutcome(runs, this.#haltedError(error))
     }
   }
 
-  /** Applies an entry that carries nothing: each leader begins with one. */
+  /** Applies the empty entry that each leader appends at the start of its term. */
   applyNothing(ahead = false): Outcome<Response, Effect> {
-    if (ahead) this.#goAhead()
-    return this.#advance(this.#refused([], null), this.#applied.nowMs)
+    if (ahead) this.#markAppliedAhead()
+    return this.#advance(this.#emptyOutcome([], null), this.#applied.nowMs)
   }
 
-  /** Applies a change of the replicas. */
+  /** Applies a change of the replica set. */
   applyReplicas(replicas: readonly Replica[]): Outcome<Response, Effect> {
     const { epoch } = this.#descriptor
-    const outcome = this.#refused([], null)
+    const outcome = this.#emptyOutcome([], null)
     this.#descriptor = { ...this.#descriptor, epoch: { ...epoch, confVersion: epoch.confVersion + 1 }, replicas }
-    this.#showOnceLanded()
+    this.#publishOncePersisted()
     const { taking } = this.#merge
-    // No leader lets it come to this; but the same stores must hold both.
+    // Leaders reject replica changes during a merge. Cancel it anyway, because both ranges must be on the same stores.
     if (taking !== null) this.#setMerge({ ...this.#merge, taking: { ...taking, cancelled: true } }, outcome)
     const { service, id } = this.#descriptor
     const value = encodeDescriptor(this.#descriptor)
@@ -251,28 +263,31 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return this.#advance(outcome, this.#applied.nowMs)
   }
 
-  /** The writes up to this index are in the engine. */
+  /** Records that the writes of all entries up to `index` are in the engine. */
   landed(index: number): void {
     this.#overlay.landed(index)
-    this.#landedIndex = Math.max(this.#landedIndex, index)
-    while (this.#unshown.length > 0 && this.#unshown[0]!.index <= index) {
-      this.#shown = this.#unshown.shift()!.shown
-      this.#shownReaders = this.#readersWithin(this.#shown.descriptor)
+    this.#persistedIndex = Math.max(this.#persistedIndex, index)
+    while (this.#unpublished.length > 0 && this.#unpublished[0]!.index <= index) {
+      this.#published = this.#unpublished.shift()!.shown
+      this.#publishedReaders = this.#readersWithin(this.#published.descriptor)
     }
   }
 
-  /** Why a read of `key` that was routed by `epochVersion` may not be answered; null where it may. */
+  /**
+   * Checks that a query for `key`, routed with boundary version `epochVersion`, may be served. Returns the error, or
+   * null.
+   */
   checkQuery(epochVersion: number, key: Uint8Array, linearizable = true): BrokerError | null {
-    const { descriptor } = this.#shown
+    const { descriptor } = this.#published
     if (epochVersion !== descriptor.epoch.version || !within(key, descriptor)) return this.#epochError()
-    // Somebody else may have more by now.
+    // The left range may already have taken over these keys and accepted newer writes.
     if (linearizable && this.#merge.frozen !== null) return this.#frozenError()
     return this.#halted === null ? null : this.#haltedError()
   }
 
-  /** Reads what is committed. */
+  /** Runs a query against the committed state. */
   query(query: Query, nowMs: number): Answer {
-    return this.#coprocessor.query(query, this.#visibleReader(), { nowMs, boundary: this.#shown.descriptor })
+    return this.#coprocessor.query(query, this.#visibleReader(), { nowMs, boundary: this.#published.descriptor })
   }
 
   due(nowMs: number, limit: number): Command[] {
@@ -286,12 +301,12 @@ export class Range<Command, Response, Query, Answer, Effect> {
   }
 
   #dueReader(): Reader {
-    if (this.#front.below !== this.#reader) this.#front = new FrontReader(this.#reader)
-    return this.#front
+    if (this.#headCache.below !== this.#reader) this.#headCache = new FrontReader(this.#reader)
+    return this.#headCache
   }
 
   #mutate(entry: CommandsEntry<Command>, nowMs: number): Outcome<Response, Effect> {
-    const outcome = this.#refused([], null)
+    const outcome = this.#emptyOutcome([], null)
     const { metaWrites } = outcome
     const admissions = entry.runs.map((run) =>
       run.stream === '' ? { repeated: 0, error: null } : this.streams.admit(run, nowMs, metaWrites),
@@ -303,8 +318,12 @@ export class Range<Command, Response, Query, Answer, Effect> {
       const context = { nowMs, index, boundary: this.#descriptor, logic: entry.logic }
       const mutation = this.#coprocessor.mutate(commands, this.#reader, context)
       responses = mutation.responses
-      assert(responses.length === commands.length, `${commands.length} commands gave ${responses.length} responses`)
-      for (const write of mutation.writes) assert(writeWithin(write, this.#descriptor), 'a write leaves the boundary')
+      assert(
+        responses.length === commands.length,
+        `The coprocessor returned ${responses.length} responses for ${commands.length} commands`,
+      )
+      for (const write of mutation.writes)
+        assert(writeWithin(write, this.#descriptor), 'a write is outside the range boundary')
       outcome.writes = mutation.writes
       outcome.effects = mutation.effects
     }
@@ -327,14 +346,14 @@ export class Range<Command, Response, Query, Answer, Effect> {
 
   #split(entry: SplitEntry, nowMs: number): Outcome<Response, Effect> {
     const objection = this.#splitObjection()
-    if (objection !== null) return this.#advance(this.#refused([], objection), nowMs)
+    if (objection !== null) return this.#advance(this.#emptyOutcome([], objection), nowMs)
     const { epoch, end, ...rest } = this.#descriptor
     const next = { ...epoch, version: epoch.version + 1 }
     const child: RangeDescriptor = { ...rest, id: entry.child, epoch: next, start: entry.key, end }
     this.#descriptor = { ...rest, epoch: next, end: entry.key }
     this.#children = [...this.#children.slice(1 - CHILDREN_MAX), child]
     this.#reader = new BoundedReader(this.#overlay, this.#descriptor)
-    this.#showOnceLanded()
+    this.#publishOncePersisted()
     const streams = this.#newStreams(child.id)
     const applied = { index: FIRST_INDEX, nowMs, hash: 0 }
     const { service } = child
@@ -344,34 +363,35 @@ export class Range<Command, Response, Query, Answer, Effect> {
       { type: 'put', key: appliedKey(service, child.id), value: encodeApplied(applied) },
     ]
     this.streams.copyTo(streams, metaWrites)
-    const outcome = { ...this.#refused([], null), metaWrites, child: { descriptor: child, applied, streams } }
+    const outcome = { ...this.#emptyOutcome([], null), metaWrites, child: { descriptor: child, applied, streams } }
     return this.#advance(outcome, nowMs)
   }
 
-  /** Takes its part in a merge. */
-  #takePart(entry: MergeEntry, nowMs: number, right: FrozenRange | null): Outcome<Response, Effect> {
+  /** Applies an entry of the merge protocol. */
+  #applyMergeEntry(entry: MergeEntry, nowMs: number, right: FrozenRange | null): Outcome<Response, Effect> {
     const before = this.#descriptor
     const next = applyMerge(before, this.#merge, entry, this.#applied.index + 1)
     if (typeof next === 'string') {
-      const message = `Cannot merge range "${before.id}" with another one: ${next}`
-      return this.#advance(this.#refused([], new BrokerError('CONFLICT', message)), nowMs)
+      const message = `Cannot merge range "${before.id}": ${next}`
+      return this.#advance(this.#emptyOutcome([], new BrokerError('CONFLICT', message)), nowMs)
     }
-    const outcome = this.#refused([], null)
+    const outcome = this.#emptyOutcome([], null)
     const { metaWrites } = outcome
     if (entry.type === 'merge-commit') {
       const reader = new BoundedReader(this.#overlay, next.descriptor)
       outcome.writes = this.#coprocessor.merge?.(reader, next.descriptor, entry.right) ?? []
-      for (const write of outcome.writes) assert(writeWithin(write, next.descriptor), 'a write leaves the boundary')
+      for (const write of outcome.writes)
+        assert(writeWithin(write, next.descriptor), 'a write is outside the range boundary')
     }
     this.#setMerge(next.state, outcome)
     if (next.descriptor === before) return this.#advance(outcome, nowMs)
     this.#descriptor = next.descriptor
     this.#reader = new BoundedReader(this.#overlay, next.descriptor)
-    this.#showOnceLanded()
+    this.#publishOncePersisted()
     const value = encodeDescriptor(next.descriptor)
     metaWrites.push({ type: 'put', key: descriptorKey(before.service, before.id), value })
     if (entry.type !== 'merge-commit') return this.#advance(outcome, nowMs)
-    assert(right !== null, 'The right range of a merge is at hand')
+    assert(right !== null, 'A merge commit needs the right range')
     this.streams.absorb(right.streams, metaWrites)
     outcome.merged = entry.right
     this.#applied = { ...this.#applied, hash: joinHashes(this.#applied.hash, right.applied.hash) }
@@ -390,33 +410,33 @@ export class Range<Command, Response, Query, Answer, Effect> {
     const { taking } = this.#merge
     if (taking === null || taking.cancelled) return null
     const { id } = this.#descriptor
-    return new BrokerError('CONFLICT', `Cannot split range "${id}": it is about to take over range "${taking.right}"`)
+    return new BrokerError('CONFLICT', `Cannot split range "${id}": it is merging with range "${taking.right}"`)
   }
 
-  #showOnceLanded(): void {
+  #publishOncePersisted(): void {
     const shown = { descriptor: this.#descriptor, children: this.#children }
-    this.#unshown.push({ index: this.#applied.index + 1, shown })
+    this.#unpublished.push({ index: this.#applied.index + 1, shown })
   }
 
-  #goAhead(): void {
-    assert(this.mayGoAhead, 'What is committed must not be hidden again')
+  #markAppliedAhead(): void {
+    assert(this.mayGoAhead, 'Applying ahead must not hide committed writes')
     this.#aheadIndex = this.#applied.index + 1
   }
 
   #visibleReader(): Reader {
-    return this.#aheadIndex > this.#landedIndex ? this.#shownReaders.landed : this.#shownReaders.over
+    return this.#aheadIndex > this.#persistedIndex ? this.#publishedReaders.landed : this.#publishedReaders.over
   }
 
   #readersWithin(bounds: RangeDescriptor): { over: Reader; landed: Reader } {
     return { over: new BoundedReader(this.#overlay, bounds), landed: new BoundedReader(this.#options.landed, bounds) }
   }
 
-  /** Counts the entry as applied. */
+  /** Advances the applied state past the entry and completes its outcome. */
   #advance(outcome: Outcome<Response, Effect>, nowMs: number): Outcome<Response, Effect> {
     const index = this.#applied.index + 1
     this.#applied = { index, nowMs, hash: hashWrites(this.#applied.hash, outcome.writes) }
     this.#overlay.add(index, outcome.writes)
-    this.#front.wrote(outcome.writes)
+    this.#headCache.wrote(outcome.writes)
     outcome.index = index
     outcome.nowMs = nowMs
     outcome.descriptor = this.#descriptor
@@ -424,8 +444,8 @@ export class Range<Command, Response, Query, Answer, Effect> {
     return outcome
   }
 
-  /** An outcome that changes nothing. */
-  #refused(runs: readonly Run[], error: BrokerError | null): Outcome<Response, Effect> {
+  /** Returns an outcome without writes, in which every run gets `error`. */
+  #emptyOutcome(runs: readonly Run[], error: BrokerError | null): Outcome<Response, Effect> {
     const { index, nowMs } = this.#applied
     const answers = runs.map(() => ({ error, responses: [] }))
     return {
@@ -463,13 +483,13 @@ export class Range<Command, Response, Query, Answer, Effect> {
 
   #frozenError(): BrokerError {
     const { id } = this.#descriptor
-    const message = `Cannot serve range "${id}" now: it is about to become a part of range "${this.#merge.frozen?.left}"`
-    return new BrokerError('EPOCH_MISMATCH', message, { hint: { descriptors: [this.#shown.descriptor] } })
+    const message = `Range "${id}" is frozen while it is merged into range "${this.#merge.frozen?.left}"`
+    return new BrokerError('EPOCH_MISMATCH', message, { hint: { descriptors: [this.#published.descriptor] } })
   }
 
   #epochError(): BrokerError {
-    const { descriptor, children } = this.#shown
-    const message = `Cannot serve keys by an old map: range "${descriptor.id}" is at version ${descriptor.epoch.version}`
+    const { descriptor, children } = this.#published
+    const message = `The request used a stale range descriptor: range "${descriptor.id}" is at version ${descriptor.epoch.version}`
     return new BrokerError('EPOCH_MISMATCH', message, { hint: { descriptors: [descriptor, ...children] } })
   }
 }

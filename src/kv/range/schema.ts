@@ -3,18 +3,18 @@ import type { Interval, Intervals } from './intervals.ts'
 import { ByteReader, ByteWriter, numberedKey } from './wire.ts'
 
 /**
- * A range's own records, in family `meta`:
+ * Key layout of a range's metadata, in the column family `meta`:
  *
  *     service 0x00 rangeId 0x00 'd'                            -> descriptor
  *     service 0x00 rangeId 0x00 'a'                            -> applied state
- *     service 0x00 rangeId 0x00 'c'                            -> configuration of the group, where it has changed
- *     service 0x00 rangeId 0x00 'n'                            -> a replica without a state, instead of the others
- *     service 0x00 rangeId 0x00 'i'                            -> marker: a state is being installed
- *     service 0x00 rangeId 0x00 'm'                            -> its part in a merge, while there is one
- *     service 0x00 rangeId 0x00 's' stream                     -> mark
- *     service 0x00 rangeId 0x00 'w' stream 0x00 first u64 BE   -> answers of the commands from number `first` on
+ *     service 0x00 rangeId 0x00 'c'                            -> Raft configuration, once it has changed
+ *     service 0x00 rangeId 0x00 'n'                            -> uninitialized replica (replaces the other records)
+ *     service 0x00 rangeId 0x00 'i'                            -> marker: a snapshot is being installed
+ *     service 0x00 rangeId 0x00 'm'                            -> merge state, during a merge
+ *     service 0x00 rangeId 0x00 's' stream                     -> the stream's mark (highest applied sequence number)
+ *     service 0x00 rangeId 0x00 'w' stream 0x00 first u64 BE   -> cached responses, from sequence number `first`
  *
- * Service names, range ids and streams hold no zero byte.
+ * Service names, range ids and stream ids contain no zero byte.
  */
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -51,7 +51,7 @@ export function answersKey(service: string, range: string, stream: string, first
   return numberedKey(Buffer.from(`${service}\0${range}\0w${stream}\0`), first)
 }
 
-/** What stands behind the prefix of a key: its kind and the rest. */
+/** Parses a `meta` key into its range id, record kind and remaining bytes. */
 export function recordOf(key: Uint8Array, service: string): { range: string; kind: string; rest: Uint8Array } {
   const from = service.length + 1
   const cut = key.indexOf(0, from)
@@ -71,7 +71,7 @@ export function answersOf(rest: Uint8Array): { stream: string; first: number } {
   return { stream: decoder.decode(rest.subarray(0, -9)), first: Number(view.getBigUint64(rest.length - 8)) }
 }
 
-/** The first key after all that begin with `prefix`; undefined where there is none. */
+/** Returns the smallest key greater than all keys that start with `prefix`, or undefined if there is none. */
 export function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
   for (let length = prefix.length; length > 0; length--) {
     const last = prefix[length - 1]!
@@ -86,7 +86,7 @@ export function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
 export interface AppliedState {
   /** Index of the last entry applied; 0 before the first. */
   index: number
-  /** Time of that entry, ms since 1970. */
+  /** Timestamp of the last applied entry, in ms since 1970. */
   nowMs: number
   /** Rolling hash of all writes. */
   hash: number
@@ -106,11 +106,11 @@ export function decodeApplied(bytes: Uint8Array): AppliedState {
 }
 
 export interface Mark {
-  /** The highest number applied. */
+  /** The highest applied sequence number. */
   number: number
-  /** Time of its entry. */
+  /** Timestamp of the entry that last advanced the mark. */
   nowMs: number
-  /** Below it, those that are on their way to another range, since a split: not applied here. */
+  /** Numbers below `number` that were not applied here, because a split sent them to another range. */
   open?: Intervals
 }
 

@@ -1,19 +1,19 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Reader } from './coprocessor.ts'
 
-/** Whoever reads everything that is stored, to find what is damaged, tells it here. */
+/** Collects the findings of an offline integrity check. */
 export interface VerifyReport {
-  /** Something is not as it must be: the record at `key`; null = the range as a whole. */
+  /** Reports corruption in the record at `key`, or in the range as a whole if `key` is null. */
   damage(key: Uint8Array | null, reason: string): void
-  /** So much of a kind there is, for each tenant. */
+  /** Adds to a tenant's count of records of the kind `what`. */
   count(tenant: string, what: string, by?: number): void
-  /** One more record was read. */
+  /** Reports progress: one more record was read. */
   step(): void
 }
 
 /**
- * Shows every record of `reader` to `visit`, in the order of keys. What `visit` throws is that record's damage; where
- * the disk gives no more, the rest is one damage.
+ * Calls `visit` for every record in key order. An exception from `visit` is reported as corruption of that record. A
+ * read error ends the scan and is reported once.
  */
 export function visitRecords(
   reader: Reader,
@@ -34,12 +34,12 @@ export function visitRecords(
   }
 }
 
-/** Throws, so that it is damage, unless `condition` holds. */
+/** Throws unless `condition` holds. Inside {@link attempt} or {@link visitRecords}, this reports corruption. */
 export function demand(condition: unknown, reason: string): asserts condition {
   if (!condition) throw new BrokerError('STORAGE_FAILED', reason)
 }
 
-/** Runs a check of the record at `key`: what it throws is damage. */
+/** Runs a check and reports any exception as corruption of the record at `key`. */
 export function attempt(key: Uint8Array | null, report: VerifyReport, work: () => void): void {
   try {
     work()

@@ -4,10 +4,10 @@ import { shortLived } from '../../base/slab.ts'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-/** Of a text whose length is one byte. */
+/** Longest string that the ASCII fast path writes. Its length prefix must fit in one byte. */
 const LOOP_LENGTH_MAX = 48
 
-/** Builds the bytes of entries and of the range's own records. Grows by doubling. They are {@link shortLived}. */
+/** Encodes log entries and range metadata. The buffer doubles as needed and is allocated from {@link shortLived}. */
 export class ByteWriter {
   #bytes: Uint8Array
   #length = 0
@@ -21,7 +21,7 @@ export class ByteWriter {
     this.#bytes[this.#length++] = value
   }
 
-  /** An integer in [0, 2^53): seven bits a byte, the lowest first. */
+  /** Writes an integer in [0, 2^53), seven bits per byte, least significant first. */
   varint(value: number): void {
     this.#reserve(8)
     let rest = value
@@ -32,7 +32,7 @@ export class ByteWriter {
     this.#bytes[this.#length++] = rest
   }
 
-  /** With its length in front. */
+  /** Writes length-prefixed bytes. */
   bytes(value: Uint8Array): void {
     this.varint(value.length)
     this.#reserve(value.length)
@@ -48,7 +48,7 @@ export class ByteWriter {
     return this.#bytes.subarray(0, this.#length)
   }
 
-  /** Short names are written by a loop, which is faster; false, and nothing written, where a character needs more. */
+  /** Fast path for short ASCII strings. Returns false and writes nothing if the string is not ASCII. */
   #ascii(value: string): boolean {
     const begin = this.#length
     this.#reserve(1 + value.length)
@@ -72,7 +72,10 @@ export class ByteWriter {
   }
 }
 
-/** `prefix`, then a number below 2^53 as u64 BE, so that such keys sort by it. It is {@link shortLived}. */
+/**
+ * Returns `prefix` followed by `number` (below 2^53) as u64 BE, so that keys sort numerically. Allocated from
+ * {@link shortLived}.
+ */
 export function numberedKey(prefix: Uint8Array, number: number): Uint8Array {
   const key = shortLived.allocate(prefix.length + 8)
   key.set(prefix)
@@ -80,7 +83,10 @@ export function numberedKey(prefix: Uint8Array, number: number): Uint8Array {
   return key
 }
 
-/** The reverse of {@link ByteWriter}; damaged bytes give a BrokerError. Views, no copies. */
+/**
+ * Decodes the output of {@link ByteWriter}. Returns views rather than copies, and throws a BrokerError on corrupt
+ * input.
+ */
 export class ByteReader {
   readonly #bytes: Uint8Array
   #at = 0
@@ -131,14 +137,14 @@ export class ByteReader {
     }
   }
 
-  /** Throws where bytes are left. */
+  /** Throws if unread bytes remain. */
   end(): void {
     if (this.#at !== this.#bytes.length) throw damaged()
   }
 }
 
 function damaged(cause?: unknown): BrokerError {
-  return new BrokerError('STORAGE_FAILED', 'Cannot read an entry or a record of a range: its bytes are damaged', {
+  return new BrokerError('STORAGE_FAILED', 'Cannot decode a range entry or record: the data is corrupt', {
     cause,
   })
 }

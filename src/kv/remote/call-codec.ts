@@ -4,7 +4,7 @@ import { type AnswerCodec, LOST } from '../range/client-sessions.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
 
-/** How one service's commands, questions and answers become bytes. */
+/** Serializes one service's commands, queries and responses. */
 export interface CallCodec<Command> {
   encode(commands: readonly Command[]): Uint8Array
   decode(bytes: Uint8Array): Command[]
@@ -14,25 +14,25 @@ export interface CallCodec<Command> {
 const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024
-/** Of one batch: more is a mistake, or no friend. */
+/** Maximum keys per batch. More indicates a bug or a hostile peer. */
 const KEYS_MAX = 65_536
 
-/** The service that a request is for; what follows is for its codec. */
+/** Reads a request's header and returns its service. The rest of the request needs that service's codec. */
 export function serviceOf(cursor: FrameCursor): ServiceName {
   const version = cursor.u8()
-  if (version !== VERSION) throw cursor.malformed(`version ${version} is not known here`)
+  if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const service = SERVICE_NAMES[cursor.u8()]
-  if (service === undefined) throw cursor.malformed('the service is not known here')
+  if (service === undefined) throw cursor.malformed('unknown service')
   return service
 }
 
-/** Used again for each batch, as it may be large. */
+/** The encoding buffer is reused, because batches can be large. */
 const batchBytes = new FrameBytes()
 
 /**
- * The frame is valid until the next call.
+ * Encodes a command batch. The returned frame is valid until the next call.
  *
- * @param receipt the number under which the sender wants to hear that a majority has received it; 0 = it does not
+ * @param receipt the id for an early acknowledgement when a quorum has received the batch; 0 if none is wanted
  */
 export function encodeBatch<Command>(
   service: ServiceName,
@@ -76,7 +76,7 @@ export function decodeBatch<Command>(
   const keys: Uint8Array[] = []
   while (keys.length < count) keys.push(cursor.data())
   const commands = codec.decode(cursor.data())
-  if (commands.length !== run.count) throw cursor.malformed('its numbers do not fit its commands')
+  if (commands.length !== run.count) throw cursor.malformed('the command count does not match the run')
   const batch = { range, epochVersion, run, keys, commands, bytes, early: receipt > 0, receipt }
   if (cursor.done) return batch
   const apart: Interval[] = []
@@ -102,11 +102,11 @@ export function decodeRequest<Query>(cursor: FrameCursor, values: AnswerCodec): 
   const key = cursor.data()
   const linearizable = cursor.flag()
   const [query] = values.decode(cursor.data()) as Query[]
-  if (!cursor.done) throw cursor.malformed('it does not end')
+  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
   return { range, epochVersion, key, query: query as Query, linearizable }
 }
 
-/** Answers of a batch; those that are lost by their place. */
+/** Encodes the responses to a batch. `LOST` responses are listed by position. */
 export function encodeAnswers(responses: readonly unknown[], values: AnswerCodec): Uint8Array {
   const lost: number[] = []
   for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)
@@ -118,7 +118,7 @@ export function encodeAnswers(responses: readonly unknown[], values: AnswerCodec
 }
 
 export function decodeAnswers<Response>(frame: Uint8Array, values: AnswerCodec): (Response | typeof LOST)[] {
-  const cursor = new FrameCursor(frame, 'answers of a range')
+  const cursor = new FrameCursor(frame, 'range responses')
   const lost = Array.from({ length: Math.min(cursor.varint(), KEYS_MAX) }, () => cursor.varint())
   const responses = values.decode(cursor.data()) as (Response | typeof LOST)[]
   for (const at of lost) if (at < responses.length) responses[at] = LOST

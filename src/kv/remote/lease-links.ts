@@ -4,7 +4,7 @@ import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Answer, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
 
-/** On the connection of heartbeats: a lease lives as long as they are heard. */
+/** Lease messages share the Raft connection, because leases depend on its heartbeats anyway. */
 const LEASE: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.lease,
@@ -13,57 +13,59 @@ const LEASE: MessageChannel<Uint8Array> = {
   message: BYTES,
 }
 
-/** Match leases are of replicas of `dist`, node leases of the front ends of sessions; the messages look alike. */
+/**
+ * Match leases are held by `dist` replicas, node leases by nodes that serve sessions. Both use the same message format.
+ */
 export type LeaseKind = 'match' | 'node'
 
-/** Takes what other nodes say about the leases of a range. */
+/** Handles a lease message from another node. */
 export type LeaseReceiver = (from: HostId, range: string, message: MatchMessage) => void
 
-interface Letter {
+interface LeaseEnvelope {
   kind: LeaseKind
   range: string
   message: MatchMessage
 }
 
-/** Carries the messages of leases: those of one turn to one node in one frame. What is lost is asked again. */
+/** Transports lease messages, in one frame per node and loop iteration. The lease protocol retries lost requests. */
 export class LeaseLinks {
-  /** Messages that a link did not take. */
+  /** The number of messages that a link rejected. */
   refused = 0
-  /** Frames that could not be read. */
+  /** The number of frames that could not be decoded. */
   malformed = 0
   readonly #peers: Peers
   readonly #receivers = new Map<LeaseKind, LeaseReceiver>()
-  #letters = new Map<HostId, Letter[]>()
+  #outgoing = new Map<HostId, LeaseEnvelope[]>()
 
   constructor(peers: Peers) {
     this.#peers = peers
     peers.handleMessages(LEASE, {
       received: (from, frame) => {
-        const letters = decodeLetters(Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength))
-        if (letters === null) this.malformed++
-        else for (const { kind, range, message } of letters) this.#receivers.get(kind)?.(from, range, message)
+        const envelopes = decodeLetters(Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength))
+        if (envelopes === null) this.malformed++
+        else for (const { kind, range, message } of envelopes) this.#receivers.get(kind)?.(from, range, message)
       },
     })
   }
 
-  /** From now on what comes in of this kind goes to `receiver`; before, it is lost. */
+  /** Registers the receiver for one kind of lease. Messages that arrive earlier are dropped. */
   attach(kind: LeaseKind, receiver: LeaseReceiver): void {
     this.#receivers.set(kind, receiver)
   }
 
   send(to: HostId, kind: LeaseKind, range: string, message: MatchMessage): void {
-    if (this.#letters.size === 0) this.#peers.beforeFrames(() => this.#flush())
-    const letter = { kind, range, message }
-    const known = this.#letters.get(to)
-    if (known === undefined) this.#letters.set(to, [letter])
-    else known.push(letter)
+    if (this.#outgoing.size === 0) this.#peers.beforeFrames(() => this.#flush())
+    const envelope = { kind, range, message }
+    const known = this.#outgoing.get(to)
+    if (known === undefined) this.#outgoing.set(to, [envelope])
+    else known.push(envelope)
   }
 
   #flush(): void {
-    const all = this.#letters
-    this.#letters = new Map()
-    for (const [to, letters] of all) {
-      if (this.#peers.send(to, LEASE, encodeLetters(letters)) !== 'accepted') this.refused += letters.length
+    const all = this.#outgoing
+    this.#outgoing = new Map()
+    for (const [to, envelopes] of all) {
+      if (this.#peers.send(to, LEASE, encodeLetters(envelopes)) !== 'accepted') this.refused += envelopes.length
     }
   }
 }
@@ -74,7 +76,7 @@ const TYPES = ['ask', 'applied', 'granted', 'refused'] as const
 const REASONS = ['not-ready', 'version', 'fenced'] as const
 
 class Reader extends ByteFieldReader {
-  /** A number that counts something. */
+  /** Reads a float64 that must be a non-negative integer. */
   whole(): number {
     const value = this.float64()
     if (!Number.isSafeInteger(value) || value < 0) this.bad = true
@@ -88,11 +90,14 @@ class Reader extends ByteFieldReader {
   }
 }
 
-/** `format u8 | (kind u8 | range | type u8 | holder | incarnation f64 | fields) ...`, big endian. */
-export function encodeLetters(letters: readonly Letter[]): Uint8Array {
+/**
+ * Encodes lease messages as `format u8 | (kind u8 | range | type u8 | holder | incarnation f64 | fields) ...`, big
+ * endian.
+ */
+export function encodeLetters(envelopes: readonly LeaseEnvelope[]): Uint8Array {
   const writer = new ByteFieldWriter()
   writer.uint8(FORMAT)
-  for (const { kind, range, message } of letters) {
+  for (const { kind, range, message } of envelopes) {
     writer.uint8(KINDS.indexOf(kind))
     writer.longText(range)
     const { type, value } = flat(message)
@@ -117,17 +122,17 @@ function flat(message: MatchMessage) {
   return { type: message.type, value: message.report }
 }
 
-/** Null where the bytes make no sense. */
-export function decodeLetters(bytes: Buffer): Letter[] | null {
+/** Decodes lease messages. Returns null if the frame is malformed. */
+export function decodeLetters(bytes: Buffer): LeaseEnvelope[] | null {
   const reader = new Reader(bytes)
   if (reader.uint8() !== FORMAT) return null
-  const letters: Letter[] = []
+  const envelopes: LeaseEnvelope[] = []
   while (reader.left > 0) {
     const kind = reader.one(KINDS)
     const range = reader.longText()
-    letters.push({ kind, range, message: readMessage(reader) })
+    envelopes.push({ kind, range, message: readMessage(reader) })
   }
-  return reader.bad ? null : letters
+  return reader.bad ? null : envelopes
 }
 
 function readMessage(reader: Reader): MatchMessage {
@@ -148,7 +153,7 @@ function readAnswer(reader: Reader, type: Answer['type'], who: { holder: string;
   if (type === 'refused') return { type, ...who, ask, reason: reader.one(REASONS) }
   const index = reader.whole()
   const forMs = reader.float64()
-  // No lease is longer than an hour, whatever anybody says.
+  // Reject implausible durations: no lease lasts longer than an hour.
   if (!(forMs >= 0 && forMs <= 3_600_000)) reader.bad = true
   return { type, ...who, ask, index, forMs }
 }

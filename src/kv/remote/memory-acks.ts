@@ -1,7 +1,7 @@
 import type { HostId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
-/** A batch, by its stream, whose name is unique for ever, and by its sender's number for it. */
+/** Identifies a batch by its globally unique stream id and the number that its sender assigned. */
 interface Receipt {
   stream: string
   number: number
@@ -30,8 +30,8 @@ const RECEIVED: MessageChannel<Receipt> = {
 }
 
 /**
- * A request has one answer; so who also waits until a majority has received a batch is told by a message beside it, which
- * may come late or never: then the answer stands for both.
+ * Delivers early acknowledgements, which report that a quorum has received a batch in memory. An RPC request has only
+ * one response, so they travel as separate messages. If one is late or lost, the response replaces it.
  */
 export class Receipts {
   readonly #peers: Peers
@@ -43,13 +43,13 @@ export class Receipts {
     peers.handleMessages(RECEIVED, { received: (_from, receipt) => this.#take(receipt) })
   }
 
-  /** Gives the batch its number. To be ended by {@link forget}. */
+  /** Registers a batch and returns its number. The caller must call {@link forget} when the batch completes. */
   expect(stream: string, received: () => void): number {
     this.#expected.set(++this.#last, { stream, received })
     return this.#last
   }
 
-  /** The batch was answered. */
+  /** Unregisters a completed batch. */
   forget(number: number): void {
     this.#expected.delete(number)
   }
@@ -60,7 +60,7 @@ export class Receipts {
 
   #take({ stream, number }: Receipt): void {
     const expected = this.#expected.get(number)
-    // A number of an earlier life of this node.
+    // A different stream means that the number belongs to an earlier incarnation of this node.
     if (expected?.stream !== stream) return
     this.#expected.delete(number)
     expected.received()

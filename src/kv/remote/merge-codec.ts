@@ -3,11 +3,11 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { encodeDescriptor } from '../range/schema.ts'
 import type { MergeAnswer, MergeAsk } from '../store/transport/packet.ts'
 
-/** Packets of merges, behind the kind and the range. */
+/** The states of a merge response, in wire order. */
 const STATES = ['frozen', 'thawed', 'refused'] as const
 const NAME_BYTES_MAX = 255
 const REASON_BYTES_MAX = 4_096
-/** Of one range. */
+/** Maximum stores per range. */
 const STORES_MAX = 256
 
 export function encodeAsk(bytes: FrameBytes, { left, version, stores, thaw }: MergeAsk): void {
@@ -44,7 +44,7 @@ export function decodeAnswer(
 ): MergeAnswer {
   const head = { range, right: cursor.text(NAME_BYTES_MAX), version: cursor.varint() }
   const state = STATES[cursor.u8()]
-  if (state === undefined) throw cursor.malformed('the state of a merge is not known here')
+  if (state === undefined) throw cursor.malformed('unknown merge state')
   const descriptor = cursor.flag() ? readDescriptor(cursor) : null
   const place = { index: cursor.varint(), term: cursor.varint() }
   const reason = state === 'refused' ? cursor.text(REASON_BYTES_MAX) : ''

@@ -7,19 +7,19 @@ import type { Packet } from '../store/transport/packet.ts'
 import { decodeAnswer, decodeAsk, encodeAnswer, encodeAsk } from './merge-codec.ts'
 
 /**
- * What one store says to another in one turn:
+ * Wire format of the packets that one store sends to another in a loop iteration:
  *
- *     version u8 | frame of raft messages, length in front | packet ...
+ *     version u8 | length-prefixed frame of Raft messages | packet ...
  *     packet:  1 stranger      range replica
  *              2 introduction  descriptor
  *              3 gone          range replica
  *              4 snapshot      service, bits toSender; message
  *              5 merged        range, into, version
- *              6 merge ask     range, what is asked
- *              7 merge answer  range, what is answered
+ *              6 merge-ask     range, request fields
+ *              7 merge-answer  range, response fields
  *              8 audit         range index hash
  *              9 damaged       range replica
- *             10 everywhere    range index; behind a gate: see `store-links.ts`
+ *             10 everywhere    range index (feature-gated; see `store-links.ts`)
  */
 const VERSION = 1
 const KINDS = {
@@ -36,11 +36,14 @@ const KINDS = {
 } as const
 const NAME_BYTES_MAX = 255
 
-/** Used again for each frame: those with large entries would cost a garbage collection every few dozen. */
+/**
+ * The buffers are reused. With large entries, allocating them would trigger a garbage collection every few dozen
+ * frames.
+ */
 const raft = new FrameWriter()
 const bytes = new FrameBytes()
 
-/** The frame is valid until the next call. */
+/** Encodes packets into a frame that is valid until the next call. */
 export function encodePackets(packets: readonly Packet[]): Uint8Array {
   raft.clear()
   for (const packet of packets) if (packet.type === 'raft') raft.add(packet.range, packet.message)
@@ -51,11 +54,11 @@ export function encodePackets(packets: readonly Packet[]): Uint8Array {
   return bytes.written
 }
 
-/** All packets, those of raft first; BrokerError INVALID_ARGUMENT where they are malformed. */
+/** Decodes a frame, Raft packets first. Throws INVALID_ARGUMENT if it is malformed. */
 export function decodePackets(frame: Uint8Array): Packet[] {
-  const cursor = new FrameCursor(frame, 'packets of a store')
+  const cursor = new FrameCursor(frame, 'a frame of store packets')
   const version = cursor.u8()
-  if (version !== VERSION) throw cursor.malformed(`version ${version} is not known here`)
+  if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const raft = cursor.data()
   const packets: Packet[] =
     raft.length === 0 ? [] : readFrame(raft).map(({ group, message }) => ({ type: 'raft', range: group, message }))
@@ -109,15 +112,15 @@ function decodeOther(cursor: FrameCursor): Packet {
     case KINDS.snapshot: {
       const bits = cursor.u8()
       const service = SERVICE_NAMES[bits >> 1]
-      if (service === undefined) throw cursor.malformed(`service ${bits >> 1} is not known here`)
+      if (service === undefined) throw cursor.malformed(`unknown service ${bits >> 1}`)
       return { type: 'snapshot', service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(cursor.data()) }
     }
     default:
-      throw cursor.malformed(`packet ${kind} is not known here`)
+      throw cursor.malformed(`unknown packet kind ${kind}`)
   }
 }
 
-/** Copied: a descriptor is kept for long, the frame is not. */
+/** Decodes a descriptor from a copy of its bytes, because it outlives the frame. */
 function readDescriptor(cursor: FrameCursor): RangeDescriptor {
   try {
     return decodeDescriptor(new Uint8Array(cursor.data()))

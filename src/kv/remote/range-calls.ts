@@ -28,7 +28,7 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   ...{ request: BYTES, answer: BYTES },
 }
 
-/** Clients ask again after a second of silence; an answer that comes later is of no use. */
+/** RPC deadline. Clients resend after one second of silence, so a much later response is useless. */
 const CALL_MS_MAX = 10_000
 
 type AnyTransport = RangeTransport<unknown, unknown, unknown, unknown>
@@ -38,36 +38,40 @@ interface Served {
   codec: CallCodec<unknown>
 }
 
-/** The services' ranges on other stores, and those of this one for others. A store is named by its host. */
+/**
+ * Sends proposals and queries to ranges on other stores, and serves such calls for local ranges. A store's id is its
+ * node's id.
+ */
 export class RangeCalls {
   readonly #peers: Peers
   readonly #defer: (callback: () => void) => void
   readonly #served = new Map<ServiceName, Served>()
   readonly #receipts: Receipts
-  /** Calls without an answer, by store. */
+  /** The abort callbacks of pending calls, by store. */
   readonly #waiting = new Map<string, Set<() => void>>()
 
-  /** @param defer runs a callback after what runs now: `setImmediate` */
+  /** @param defer runs a callback asynchronously, like `setImmediate` */
   constructor(peers: Peers, defer: (callback: () => void) => void) {
     this.#peers = peers
     this.#defer = defer
     this.#receipts = new Receipts(peers)
     peers.watchLinks((node, kind, state) => {
-      if (kind === PROPOSE.kind && state === 'waiting') this.#broke(node)
+      if (kind === PROPOSE.kind && state === 'waiting') this.#abortCallsTo(node)
     })
     peers.handleRequests(PROPOSE, (frame, call) => this.#answer(call, () => this.#propose(frame, call)))
     peers.handleRequests(QUERY, (frame, call) => this.#answer(call, () => this.#query(frame, call)))
   }
 
   /**
-   * The way to all replicas of a service: those of this store without serialisation, the others by a link. `landscape`: all
-   * ranges as known here, a hint.
+   * Registers a service and returns a transport to all its replicas: local ones by direct call, remote ones by RPC.
+   *
+   * @param knownRanges returns all ranges known to this node; it may be stale
    */
   join<Command, Response, Query, Answer>(
     service: ServiceName,
     local: RangeTransport<Command, Response, Query, Answer>,
     codec: CallCodec<Command>,
-    landscape: () => readonly RangeDescriptor[],
+    knownRanges: () => readonly RangeDescriptor[],
   ): RangeTransport<Command, Response, Query, Answer> {
     this.#served.set(service, { transport: local as AnyTransport, codec: codec as CallCodec<unknown> })
     const isHere = (store: string) => store === this.#peers.node || store === ''
@@ -84,7 +88,7 @@ export class RangeCalls {
       abandon: ({ replicas }) => {
         for (const { store } of replicas) this.#peers.lapse(store as HostId, PROPOSE.kind)
       },
-      landscape: () => [...landscape(), ...local.landscape()],
+      landscape: () => [...knownRanges(), ...local.landscape()],
       schedule: (flush) => local.schedule(flush),
     }
   }
@@ -123,16 +127,17 @@ export class RangeCalls {
     decode: (bytes: Uint8Array) => Value,
     answer: (error: BrokerError | null, value: Value | null) => void,
   ): void {
-    // Who asks can tell what was applied from what was not, and finds another leader sooner than a link heals.
+    // Fail fast while the link is down. Retries are deduplicated, and finding another leader is quicker than
+    // reconnecting.
     if (this.#peers.linkState(store as HostId, channel.kind) === 'waiting') {
-      this.#defer(() => answer(broken(store), null))
+      this.#defer(() => answer(linkDownError(store), null))
       return
     }
     const waiting = this.#waitingFor(store)
     const options = { deadlineMs: CALL_MS_MAX }
     const pending = this.#peers.request(store as HostId, channel, frame, options, (error, bytes) => {
-      if (!waiting.delete(breaks)) return
-      if (error !== null || bytes === null) return answer(error === null ? unreadable() : passing(error), null)
+      if (!waiting.delete(abort)) return
+      if (error !== null || bytes === null) return answer(error === null ? unreadable() : asRetryable(error), null)
       let value: Value
       try {
         value = decode(bytes)
@@ -141,11 +146,11 @@ export class RangeCalls {
       }
       answer(null, value)
     })
-    const breaks = () => {
+    const abort = () => {
       pending.cancel()
-      answer(broken(store), null)
+      answer(linkDownError(store), null)
     }
-    waiting.add(breaks)
+    waiting.add(abort)
   }
 
   #waitingFor(store: string): Set<() => void> {
@@ -157,12 +162,12 @@ export class RangeCalls {
     return waiting
   }
 
-  #broke(store: string): void {
+  #abortCallsTo(store: string): void {
     const waiting = this.#waiting.get(store)
     if (waiting === undefined) return
     const all = [...waiting]
     waiting.clear()
-    for (const breaks of all) breaks()
+    for (const abort of all) abort()
   }
 
   #propose(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
@@ -177,7 +182,7 @@ export class RangeCalls {
   }
 
   #query(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
-    const cursor = new FrameCursor(frame, 'a question to a range')
+    const cursor = new FrameCursor(frame, 'a range query')
     const { transport, codec } = this.#of(serviceOf(cursor))
     transport.query(this.#peers.node, decodeRequest(cursor, codec.values), (error, answer) => {
       if (error !== null) call.fail(error)
@@ -191,26 +196,26 @@ export class RangeCalls {
     throw new BrokerError('RANGE_NOT_FOUND', `This node does not serve "${service}"`)
   }
 
-  /** Nothing from the wire gets past its call. */
+  /** Runs a request handler, turning any exception into an error response. */
   #answer(call: IncomingCall<Uint8Array>, work: () => void): void {
     try {
       work()
     } catch (error) {
-      const failed = new BrokerError('INVALID_ARGUMENT', 'Cannot read the call', { cause: error })
+      const failed = new BrokerError('INVALID_ARGUMENT', 'Cannot decode the request', { cause: error })
       call.fail(error instanceof BrokerError ? error : failed)
     }
   }
 }
 
-function broken(store: string): BrokerError {
-  return new BrokerError('UNAVAILABLE', `The connection to store "${store}" is broken`)
+function linkDownError(store: string): BrokerError {
+  return new BrokerError('UNAVAILABLE', `The connection to store "${store}" is down`)
 }
 
-/** A node that starts has links before it has stores: who asked it tries again, there or elsewhere. */
-function passing(error: BrokerError): BrokerError {
+/** Makes NOT_FOUND retryable: a starting node accepts connections before its store is open. */
+function asRetryable(error: BrokerError): BrokerError {
   return error.code === 'NOT_FOUND' ? new BrokerError('UNAVAILABLE', error.message, { cause: error }) : error
 }
 
 function unreadable(cause?: unknown): BrokerError {
-  return new BrokerError('UNAVAILABLE', 'Cannot read what the store has answered', { cause })
+  return new BrokerError('UNAVAILABLE', 'Cannot decode the response from a remote store', { cause })
 }

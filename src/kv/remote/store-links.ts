@@ -15,7 +15,7 @@ const RAFT: MessageChannel<Uint8Array> = {
   message: BYTES,
 }
 
-/** On a connection of its own, so that a state cannot delay a heartbeat. */
+/** Snapshots use a separate connection, so that they cannot delay heartbeats. */
 const SNAPSHOT: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.snapshot,
@@ -25,34 +25,37 @@ const SNAPSHOT: MessageChannel<Uint8Array> = {
 }
 
 /**
- * Entries in one message, unless there is a single packet with more. What one turn brings for a store that was away, of all
- * ranges together, is more than a link takes as one.
+ * Maximum bytes of entries per message, unless a single packet is larger. Catching up all ranges of a store that was
+ * offline can exceed a link's message size limit.
  */
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
-/** Between two words about the same node. */
-const TELL_MS = 60_000
+/** Minimum interval between warnings about the same node. */
+const WARN_INTERVAL_MS = 60_000
 
-/** The gate of packet `everywhere`: a build that does not know a packet drops the whole frame. */
+/**
+ * The feature gate for the `everywhere` packet. An older version drops the whole frame if it contains an unknown
+ * packet.
+ */
 export const SHORT_LOGS = 'short-logs'
 
 export interface StoreLinksOptions {
   clock: Pick<Clock, 'monotonic'>
   log: Logger
-  /** All nodes can do that. */
+  /** Whether all nodes support the feature. */
   isOpen(gate: string): boolean
 }
 
-/** Carries a store's packets to other stores and back: a store is named by its host. */
+/** Transports packets between this store and others. A store's id is its node's id. */
 export class StoreLinks {
   readonly #peers: Peers
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #log: Logger
   readonly #isOpen: (gate: string) => boolean
-  /** When it was last told that a node is not understood. */
-  readonly #toldMs = new Map<HostId, number>()
-  /** Packets that a link did not take: consensus sends again what matters. */
+  /** When each node's undecodable frames were last logged. */
+  readonly #warnedMs = new Map<HostId, number>()
+  /** The number of messages that a link rejected. Raft resends what is needed. */
   refused = 0
-  /** Frames that could not be read. */
+  /** The number of frames that could not be decoded. */
   malformed = 0
 
   constructor(peers: Peers, { clock, log, isOpen }: StoreLinksOptions) {
@@ -62,7 +65,7 @@ export class StoreLinks {
     this.#isOpen = isOpen
   }
 
-  /** From now on what comes in goes to `store`; a connection that breaks is a reason to look for other leaders. */
+  /** Delivers incoming packets to `store`, and reports a broken Raft connection to it as a suspected failure. */
   attach(store: Store): void {
     const received = (from: HostId, frame: Uint8Array) => {
       let packets: Packet[]
@@ -70,7 +73,7 @@ export class StoreLinks {
         packets = decodePackets(frame)
       } catch (error) {
         this.malformed++
-        return this.#tellUnread(from, error)
+        return this.#warnUndecodable(from, error)
       }
       store.receive(from, packets)
     }
@@ -81,22 +84,25 @@ export class StoreLinks {
     })
   }
 
-  /** The store's way out: see {@link StoreOptions.send}. */
+  /** Sends packets to another store; see {@link StoreOptions.send}. */
   readonly send = (to: string, all: readonly Packet[]): void => {
     const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'everywhere')
-    const states = packets.filter(({ type }) => type === 'snapshot')
-    const rest = states.length === 0 ? packets : packets.filter(({ type }) => type !== 'snapshot')
+    const snapshots = packets.filter(({ type }) => type === 'snapshot')
+    const rest = snapshots.length === 0 ? packets : packets.filter(({ type }) => type !== 'snapshot')
     for (const part of inMessages(rest)) this.#send(to, RAFT, part)
-    // One by one: each is as large as a frame may be.
-    for (const state of states) this.#send(to, SNAPSHOT, [state])
+    // Send snapshot packets one at a time, because each can fill a frame.
+    for (const state of snapshots) this.#send(to, SNAPSHOT, [state])
   }
 
-  /** Its replicas and those here do not hear each other then, which looks as if nothing were wrong with either. */
-  #tellUnread(from: HostId, error: unknown): void {
+  /**
+   * Logs an undecodable frame. Without this warning both nodes would look healthy while their replicas cannot
+   * communicate.
+   */
+  #warnUndecodable(from: HostId, error: unknown): void {
     const nowMs = this.#clock.monotonic()
-    if (nowMs - (this.#toldMs.get(from) ?? Number.NEGATIVE_INFINITY) < TELL_MS) return
-    this.#toldMs.set(from, nowMs)
-    const message = 'Cannot read what the store of another node sends: run versions on both that work together'
+    if (nowMs - (this.#warnedMs.get(from) ?? Number.NEGATIVE_INFINITY) < WARN_INTERVAL_MS) return
+    this.#warnedMs.set(from, nowMs)
+    const message = 'Cannot decode Raft traffic from a peer: check that both nodes run compatible versions'
     this.#log.warn({ peer: from, error: error instanceof Error ? error.message : String(error) }, message)
   }
 

@@ -2,12 +2,12 @@ import { FrameBytes } from '../raft/frame-bytes.ts'
 import type { SnapshotLimits } from './contract.ts'
 
 /**
- * Keys and values as one run of bytes, cut anywhere:
+ * A key-value pair in a snapshot. Pairs are serialized into one byte stream, which can be cut into chunks at any byte:
  *
  *     of u8 | key length varint | value length varint | key | value
  */
 export interface Pair {
-  /** A key of the service's family, or a record of the range in family `meta`. */
+  /** `data` belongs to the service's column family, `record` to the range's metadata in `meta`. */
   of: 'data' | 'record'
   key: Uint8Array
   value: Uint8Array
@@ -15,7 +15,7 @@ export interface Pair {
 
 const OF = ['data', 'record'] as const
 
-/** Cuts pairs into chunks that are full, but for the last. */
+/** Packs pairs into chunks. Every chunk except the last is full. */
 export class Packer {
   readonly #next: () => Pair | null
   readonly #chunkBytes: number
@@ -23,13 +23,13 @@ export class Packer {
   #part = 0
   #at = 0
 
-  /** @param next the next pair, valid until the one after it is asked for */
+  /** @param next returns the next pair, which is valid until the following call */
   constructor(next: () => Pair | null, chunkBytes: number) {
     this.#next = next
     this.#chunkBytes = chunkBytes
   }
 
-  /** Null where nothing is left. */
+  /** Returns the next chunk, or null at the end. */
   chunk(): Uint8Array | null {
     const chunk = new Uint8Array(this.#chunkBytes)
     let filled = 0
@@ -59,16 +59,16 @@ export class Packer {
   }
 }
 
-/** The reverse: pairs from chunks, or why there are none. What lies within one chunk is a view of it. */
+/** Reassembles pairs from chunks. A pair that lies within one chunk is returned as a view into it. */
 export class Unpacker {
   readonly #limits: SnapshotLimits
-  /** Which field of the head comes next, and what there is of it. */
+  /** The header field being parsed. The next two fields hold its partial varint. */
   #field = 0
   #value = 0
   #scale = 1
   #of: Pair['of'] = 'data'
   #keyBytes = 0
-  /** A pair that a chunk has only begun. */
+  /** The buffer for a pair that spans several chunks. */
   #body: Uint8Array | null = null
   #bodyAt = 0
 
@@ -76,12 +76,15 @@ export class Unpacker {
     this.#limits = limits
   }
 
-  /** Nothing has begun and not ended. */
+  /** Whether the input so far ends on a pair boundary. */
   get whole(): boolean {
     return this.#field === 0 && this.#body === null
   }
 
-  /** Gives what is wrong with the bytes; null where they are well. */
+  /**
+   * Parses a chunk and calls `take` for each complete pair. Returns an error message if it is malformed, and otherwise
+   * null.
+   */
   push(bytes: Uint8Array, take: (pair: Pair) => void): string | null {
     for (let at = 0; at < bytes.length; ) {
       if (this.#body !== null) at += this.#fill(this.#body, bytes.subarray(at), take)
@@ -94,11 +97,14 @@ export class Unpacker {
     return null
   }
 
-  /** Takes one byte of the head. The value's length when the head is whole, else null, or what is wrong. */
+  /**
+   * Consumes one header byte. Returns the value length if the header is complete, null if it is not, or an error
+   * message.
+   */
   #head(byte: number): number | string | null {
     if (this.#field === 0) {
       const of = OF[byte]
-      if (of === undefined) return `a pair is of ${byte}, which is not known here`
+      if (of === undefined) return `unknown pair kind ${byte}`
       this.#of = of
       this.#field = 1
       return null

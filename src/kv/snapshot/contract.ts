@@ -2,42 +2,47 @@ import type { Family, Write } from '../engine/engine.ts'
 import type { ReplicaId, SnapshotMeta } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
-/** Of one stream, by the sending store's number for it. Messages of a stream come in order, or the stream is given up. */
+/**
+ * Identifies a snapshot stream by the number that the sending store assigned. A stream is aborted if its messages
+ * arrive out of order.
+ */
 interface InStream {
   stream: number
 }
 
-/** What the whole stream is about. Nothing follows before there is credit. */
+/** The first message of a stream. No chunk is sent until the receiver grants credit. */
 export interface SnapshotOffer extends InStream {
   type: 'offer'
   from: ReplicaId
   to: ReplicaId
-  /** Of the leader that sends it. */
+  /** The sending leader's term. */
   term: number
-  /** Exactly what the sender's cursors show. */
+  /** The log position of exactly the state that the sender's cursors read. */
   snapshot: SnapshotMeta
   descriptor: RangeDescriptor
 }
 
 export interface SnapshotChunk extends InStream {
   type: 'chunk'
-  /** From 1. */
+  /** The chunk's sequence number, starting at 1. */
   number: number
   bytes: Uint8Array
-  /** Of the offer and of all bytes from the first chunk's to this one's end: of the chunk, its place, what is before. */
+  /**
+   * A running checksum over the offer and all chunks up to this one, so it also detects missing or reordered chunks.
+   */
   checksum: number
 }
 
 export interface SnapshotEnd extends InStream {
   type: 'end'
   chunks: number
-  /** It goes on from the last chunk's over `last`. */
+  /** The last chunk's running checksum, extended over `last`. */
   checksum: number
-  /** The records that make the range valid: written in the last batch. */
+  /** The metadata records that make the range valid. They are written in the last batch. */
   last: readonly { key: Uint8Array; value: Uint8Array }[]
 }
 
-/** The receiver may be sent chunks up to this number. */
+/** Flow control: the sender may send chunks up to the number `upTo`. */
 export interface SnapshotCredit extends InStream {
   type: 'credit'
   upTo: number
@@ -45,11 +50,11 @@ export interface SnapshotCredit extends InStream {
 
 export interface SnapshotDone extends InStream {
   type: 'done'
-  /** `needless`: the receiver has what the snapshot stands for. */
+  /** `needless` means that the receiver's log already covers the snapshot. */
   outcome: 'installed' | 'needless'
 }
 
-/** Either side gives up. The sender begins from the start, later. */
+/** Aborts the stream, from either side. The sender starts over later. */
 export interface SnapshotCancel extends InStream {
   type: 'cancel'
   reason: string
@@ -63,7 +68,10 @@ export type SnapshotMessage =
   | SnapshotDone
   | SnapshotCancel
 
-/** Goes on with a CRC-32 over `bytes`; begins with 0. The host's, since the processor's is ten times as fast as ours. */
+/**
+ * Extends a CRC-32 (initially 0) over `bytes`. The driver supplies it, because the native one is ten times faster than
+ * JavaScript.
+ */
 export type Checksum = (bytes: Uint8Array, before: number) => number
 
 export interface FamilyWrite {
@@ -72,18 +80,18 @@ export interface FamilyWrite {
 }
 
 export interface SnapshotLimits {
-  /** Of a chunk; it is cut there, also within a value. */
+  /** Chunk size. A value may span several chunks. */
   chunkBytes: number
-  /** Chunks granted to the sender that have not landed: what a receiver holds in memory is this many. */
+  /** Maximum chunks granted but not yet written, which bounds the receiver's memory use. */
   windowChunks: number
   keyBytesMax: number
-  /** A value longer than a chunk is put together in memory. */
+  /** Maximum value size. A value longer than a chunk is reassembled in memory. */
   valueBytesMax: number
-  /** Of the last records together. */
+  /** Maximum total size of the final metadata records. */
   lastBytesMax: number
-  /** Longest time without a word from the other side. */
+  /** The stream is aborted after this long without a message from the other side. */
   silenceMsMax: number
-  /** Longest wait for the answer to an offer: who does not give one is probably away. */
+  /** Timeout for the first response to an offer. It is shorter, because a silent receiver is probably offline. */
   answerMsMax: number
 }
 

@@ -18,13 +18,20 @@ import { emptyRange, isLast, isMarker, markerKey, recordsPrefix } from './schema
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
 export interface ReceiverOptions {
-  /** Taken: it is wanted, and no other local replica covers any of its keys. */
+  /** An accepted offer: the replica needs it, and it overlaps no other local replica. */
   offer: SnapshotOffer
-  /** What this replica has covered until now, also by a marker that is found here; it is emptied too. */
+  /**
+   * The key spans that the replica covered so far, including those in an existing install marker. They are cleared too.
+   */
   boundaries: readonly Bounds[]
-  /** The host's own part of the first batch: the log is emptied; term and vote stay, with commit 0. */
+  /**
+   * The driver's writes for the first batch: clear the log, keep the term and vote, and reset the commit index to 0.
+   */
   firstWrites: readonly FamilyWrite[]
-  /** The host's own part of the last batch: term and vote, commit and begin of the log at the snapshot's place. */
+  /**
+   * The driver's writes for the last batch: the term and vote, with the commit index and log start at the snapshot's
+   * position.
+   */
   lastWrites: readonly FamilyWrite[]
   limits: SnapshotLimits
   checksum: Checksum
@@ -32,27 +39,27 @@ export interface ReceiverOptions {
 }
 
 /**
- * The receiving side of one snapshot: what comes in, as batches that the host writes one after the other.
+ * The receiving side of one snapshot. It turns incoming chunks into batches, which the driver writes one at a time:
  *
- *     marker and deletions, synced -> a batch for each chunk -> the records that make it valid, no marker, synced
+ *     marker and deletions (synced) -> one batch per chunk -> final records, marker deleted (synced)
  *
- * Until the last has landed the range is worth nothing, and says so by its marker; the host serves and votes with it no
- * more than a replica that is down. After any failure it starts that replica as one that was emptied.
+ * Until the last batch is written, the marker shows that the range is incomplete, and the replica must neither serve
+ * nor vote. After any failure, the driver restarts it as an uninitialized replica.
  */
 export class SnapshotReceiver {
-  /** `installed`: start the replica from its disk. `failed`: start it emptied. */
+  /** `installed`: open the replica from disk. `failed`: open it uninitialized. Null while in progress. */
   outcome: 'installed' | 'failed' | null = null
-  /** Why it failed. */
+  /** The reason for a failure. */
   reason = ''
   readonly #options: ReceiverOptions
   readonly #unpacker: Unpacker
   readonly #bounds: Bounds
   readonly #recordBounds: Bounds
-  /** Arrived, checked, and not handed out to be written. */
+  /** Validated batches that have not been given to the driver yet. */
   #batches: Batch[]
-  #underWay = false
+  #inFlight = false
   #arrived = 0
-  #landed = -1
+  #written = -1
   #sum: number
   #end: SnapshotEnd | null = null
   #answers: SnapshotMessage[] = []
@@ -72,17 +79,17 @@ export class SnapshotReceiver {
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
     this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
-    // That somebody is there the sender hears before the disk is done.
+    // Acknowledge the offer with zero credit, so that the sender does not time out during the first write.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
     this.#heardMs = nowMs
   }
 
-  /** Nothing is under way: with an outcome, the replica may be started. */
+  /** Whether no batch is being written. The replica may be reopened once this is true and there is an outcome. */
   get idle(): boolean {
-    return !this.#underWay
+    return !this.#inFlight
   }
 
-  /** How long nothing has come, and nothing has landed. */
+  /** Returns the time since the last message or completed write. */
   silentMs(nowMs: number): number {
     return nowMs - this.#heardMs
   }
@@ -90,47 +97,47 @@ export class SnapshotReceiver {
   receive(message: SnapshotChunk | SnapshotEnd | SnapshotCancel, nowMs: number): void {
     if (this.outcome !== null) return
     this.#heardMs = nowMs
-    if (message.type === 'cancel') this.#fail(`the sender gave up: ${message.reason}`)
+    if (message.type === 'cancel') this.#fail(`the sender cancelled: ${message.reason}`)
     else {
       const wrong = message.type === 'chunk' ? this.#takeChunk(message) : this.#takeEnd(message)
       if (wrong !== null) this.cancel(wrong)
     }
   }
 
-  /** The next batch to be written; null while one is under way, or there is none. */
+  /** Returns the next batch to write, or null if one is in flight or none is ready. */
   next(nowMs: number): Batch | null {
     if (this.outcome === null && nowMs - this.#heardMs >= this.#options.limits.silenceMsMax) {
-      if (this.#batches.length === 0 && !this.#underWay) this.cancel('nothing was heard')
+      if (this.#batches.length === 0 && !this.#inFlight) this.cancel('timed out waiting for the sender')
     }
-    if (this.outcome !== null || this.#underWay) return null
+    if (this.outcome !== null || this.#inFlight) return null
     const batch = this.#batches.shift() ?? null
-    this.#underWay = batch !== null
+    this.#inFlight = batch !== null
     return batch
   }
 
-  /** The batch handed out last is in the engine; a synced one is durable. */
+  /** Reports that the last batch from {@link next} is in the engine, and durable if it was synced. */
   landed(nowMs: number): void {
-    assert(this.#underWay, 'A batch lands that nobody was given')
-    this.#underWay = false
+    assert(this.#inFlight, 'A batch completed although none was in flight')
+    this.#inFlight = false
     this.#heardMs = nowMs
-    this.#landed++
+    this.#written++
     if (this.outcome !== null) return
     const { stream } = this.#options.offer
     if (this.#end !== null && this.#batches.length === 0) {
       this.outcome = 'installed'
       this.#answers.push({ type: 'done', stream, outcome: 'installed' })
     } else if (this.#end === null) {
-      const upTo = this.#landed + this.#options.limits.windowChunks
+      const upTo = this.#written + this.#options.limits.windowChunks
       this.#answers.push({ type: 'credit', stream, upTo })
     }
   }
 
-  /** What the sender is to be told next; null: nothing. */
+  /** Returns the next message for the sender, or null. */
   answer(): SnapshotMessage | null {
     return this.#answers.shift() ?? null
   }
 
-  /** The host gives up, or what came is not what was sent. */
+  /** Aborts the install and notifies the sender. */
   cancel(reason: string): void {
     if (this.outcome !== null) return
     this.#answers.push({ type: 'cancel', stream: this.#options.offer.stream, reason })
@@ -143,15 +150,15 @@ export class SnapshotReceiver {
     this.#batches = []
   }
 
-  /** Gives what is wrong. */
+  /** Validates and unpacks a chunk. Returns an error message, or null. */
   #takeChunk({ number, bytes, checksum }: SnapshotChunk): string | null {
     const { limits } = this.#options
     if (this.#end !== null) return `chunk ${number} comes after the end`
-    if (number !== this.#arrived + 1) return `chunk ${number} does not follow on chunk ${this.#arrived}`
-    if (number > this.#landed + limits.windowChunks) return `chunk ${number} was not granted`
+    if (number !== this.#arrived + 1) return `chunk ${number} does not follow chunk ${this.#arrived}`
+    if (number > this.#written + limits.windowChunks) return `chunk ${number} exceeds the granted credit`
     if (bytes.length === 0 || bytes.length > limits.chunkBytes) return `chunk ${number} has ${bytes.length} bytes`
     this.#sum = this.#options.checksum(bytes, this.#sum)
-    if (this.#sum !== checksum) return `chunk ${number} is damaged`
+    if (this.#sum !== checksum) return `chunk ${number} has a wrong checksum`
     this.#arrived++
     let outside: string | null = null
     this.#writes = []
@@ -164,20 +171,22 @@ export class SnapshotReceiver {
 
   #takePair({ of, key, value }: Pair): string | null {
     const { service } = this.#options.offer.descriptor
-    if (!within(key, of === 'data' ? this.#bounds : this.#recordBounds)) return `a key of ${of} is not of this range`
+    if (!within(key, of === 'data' ? this.#bounds : this.#recordBounds)) return `a ${of} key is outside the range`
     const before = this.#before[of]
-    if (before !== null && compareBytes(before, key) >= 0) return `a key of ${of} comes after a later one`
-    if (of === 'record' && (isLast(key, service) || isMarker(key, service))) return 'a record comes before its time'
+    if (before !== null && compareBytes(before, key) >= 0) return `${of} keys are out of order`
+    if (of === 'record' && (isLast(key, service) || isMarker(key, service)))
+      return 'a final record or marker arrived in a chunk'
     this.#before[of] = key
     this.#writes.push({ family: of === 'data' ? service : 'meta', write: { type: 'put', key, value } })
     return null
   }
 
   #takeEnd(end: SnapshotEnd): string | null {
-    if (this.#end !== null) return 'it ends twice'
-    if (end.chunks !== this.#arrived) return `not all of ${end.chunks} chunks came`
-    if (end.checksum !== checksumOfLast(end.last, this.#sum, this.#options.checksum)) return 'its end is damaged'
-    if (!this.#unpacker.whole) return 'it ends within a pair'
+    if (this.#end !== null) return 'duplicate end message'
+    if (end.chunks !== this.#arrived) return `not all ${end.chunks} chunks arrived`
+    if (end.checksum !== checksumOfLast(end.last, this.#sum, this.#options.checksum))
+      return 'the end message has a wrong checksum'
+    if (!this.#unpacker.whole) return 'the data ends in the middle of a pair'
     const wrong = this.#checkLast(end)
     if (wrong !== null) return wrong
     this.#end = end
@@ -191,32 +200,34 @@ export class SnapshotReceiver {
     return null
   }
 
-  /** The records that make a range are of this one, whole, and of the snapshot's place. */
+  /** Checks that the final records are complete, belong to this range and match the snapshot's index. */
   #checkLast({ last }: SnapshotEnd): string | null {
     const { limits, offer } = this.#options
     const { service, id } = offer.descriptor
     const bytes = last.reduce((sum, { key, value }) => sum + key.length + value.length, 0)
-    if (bytes > limits.lastBytesMax) return `the last records have ${bytes} bytes`
+    if (bytes > limits.lastBytesMax) return `the final records are too large: ${bytes} bytes`
     const find = (key: Uint8Array) => last.find((record) => compareBytes(record.key, key) === 0)?.value
     const descriptor = find(descriptorKey(service, id))
     const applied = find(appliedKey(service, id))
     if (descriptor === undefined || applied === undefined) return 'the descriptor or the applied state is missing'
     const known = 2 + (find(configKey(service, id)) === undefined ? 0 : 1)
-    if (last.length !== known) return 'a record among the last is not known here'
-    return this.#checkPlace(descriptor, applied)
+    if (last.length !== known) return 'unexpected final record'
+    return this.#checkAgainstOffer(descriptor, applied)
   }
 
-  #checkPlace(descriptor: Uint8Array, applied: Uint8Array): string | null {
+  #checkAgainstOffer(descriptor: Uint8Array, applied: Uint8Array): string | null {
     const { offer } = this.#options
     try {
       const read = decodeDescriptor(descriptor)
       const { index } = decodeApplied(applied)
       const { id, service, start, end } = offer.descriptor
       const same = read.id === id && read.service === service && isSame(read.start, start) && isSame(read.end, end)
-      if (!same) return 'the descriptor is another one than was offered'
-      return index === offer.snapshot.index ? null : `the state is at ${index}, not at ${offer.snapshot.index}`
+      if (!same) return 'the descriptor differs from the offered one'
+      return index === offer.snapshot.index
+        ? null
+        : `the applied index is ${index}, but the offer was for ${offer.snapshot.index}`
     } catch (error) {
-      if (error instanceof BrokerError) return 'the last records cannot be read'
+      if (error instanceof BrokerError) return 'the final records cannot be decoded'
       throw error
     }
   }

@@ -6,27 +6,27 @@ import { afterPrefix, recordOf } from '../range/schema.ts'
 import type { FamilyWrite } from './contract.ts'
 
 /**
- * While a range is being installed, in family `meta`:
+ * The install marker, stored in the column family `meta` while a snapshot is being installed:
  *
- *     service 0x00 rangeId 0x00 'i'   -> marker: the replica, the snapshot's place, the boundaries that are not whole
+ *     service 0x00 rangeId 0x00 'i'   -> replica id, snapshot position, key spans that are incomplete
  *
- * It is written before anything is deleted, and goes with the batch that makes the range valid. Where it is found at a
- * start, what lies in its boundaries is worth nothing.
+ * It is written with the first deletions and removed in the batch that makes the range valid. If it exists at startup,
+ * the data in its spans must be discarded.
  */
 const FORMAT = 1
 const MARKER_KIND = 'i'
-/** Descriptor, applied state, configuration of the group: without them there is no range. */
+/** The record kinds that make a range valid: descriptor, applied state and Raft configuration. */
 const LAST_KINDS = 'dac'
 const BOUNDARIES_MAX = 4
 export const FIRST_KEY = new Uint8Array(0)
-/** Behind every key: no key has so many of these at its beginning. */
+/** An upper bound for all keys: no key starts with this many 0xff bytes. */
 export const LATE_KEY = new Uint8Array(1024).fill(0xff)
 const encoder = new TextEncoder()
 
 export interface Marker {
   replica: ReplicaId
   snapshot: { index: number; term: number }
-  /** Of what was here, and of what comes. */
+  /** The replica's previous key spans and that of the incoming snapshot. */
   boundaries: readonly Bounds[]
 }
 
@@ -38,7 +38,7 @@ export function markerKey(service: string, range: string): Uint8Array {
   return encoder.encode(`${service}\0${range}\0${MARKER_KIND}`)
 }
 
-/** Whether the record must not be there before all else is. */
+/** Whether a record must be written only in the last batch of an install. */
 export function isLast(key: Uint8Array, service: string): boolean {
   return LAST_KINDS.includes(recordOf(key, service).kind)
 }
@@ -64,28 +64,28 @@ export function encodeMarker({ replica, snapshot, boundaries }: Marker): Uint8Ar
 }
 
 export function decodeMarker(value: Uint8Array): Marker {
-  const cursor = new FrameCursor(value, 'the marker of an installation')
+  const cursor = new FrameCursor(value, 'a snapshot install marker')
   const format = cursor.u8()
-  if (format !== FORMAT) throw cursor.malformed(`format ${format} is not known here`)
+  if (format !== FORMAT) throw cursor.malformed(`unsupported format ${format}`)
   const replica = cursor.positive()
   const snapshot = { index: cursor.positive(), term: cursor.varint() }
   const count = cursor.varint()
   if (count > BOUNDARIES_MAX) throw cursor.malformed(`it has ${count} boundaries`)
   const bound = () => (cursor.flag() ? cursor.data() : undefined)
   const boundaries = Array.from({ length: count }, (): Bounds => ({ start: bound(), end: bound() }))
-  if (!cursor.done) throw cursor.malformed('it does not end')
+  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
   return { replica, snapshot, boundaries }
 }
 
-/** The marker of a range whose installation has not come to its end; null where there is none. */
+/** Returns the marker of an unfinished install, or null if there is none. */
 export function findMarker(engine: Engine, service: string, range: string): Marker | null {
   const value = engine.get('meta', markerKey(service, range))
   return value === undefined ? null : decodeMarker(value)
 }
 
 /**
- * Empties a range and says so, in this order: the first batch of an installation, synced. After a crash the same again,
- * with the marker that was found, but for what is another range's by now: `boundaries` are what is left.
+ * Returns the writes that clear a range and store its marker. They form the first, synced batch of an install. After a
+ * crash they are repeated with the stored marker, and `boundaries` then excludes keys that another range now owns.
  */
 export function emptyRange(
   { id, service }: Pick<RangeDescriptor, 'id' | 'service'>,

@@ -16,8 +16,8 @@ import type { TokenBucket } from './token-bucket.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
 /**
- * One state of the range: cursors opened together, between two batches, within the range's boundary and over its own
- * records. The offer's snapshot is the place of exactly that state.
+ * Cursors over a range's data and metadata. They must be opened together between two batches, so that they read exactly
+ * the state at the offer's log position.
  */
 export interface SnapshotSource {
   data: Cursor
@@ -27,7 +27,7 @@ export interface SnapshotSource {
 export interface SenderOptions {
   offer: SnapshotOffer
   source: SnapshotSource
-  /** Shared by all streams of the store. */
+  /** The bandwidth limiter shared by all of the store's streams. */
   bucket: TokenBucket
   limits: SnapshotLimits
   checksum: Checksum
@@ -39,12 +39,12 @@ export interface SenderOptions {
  *
  *     offer -> wait for credit -> chunks, as credit and bandwidth allow -> end -> wait for the outcome
  *
- * It reads a chunk at a time, when it may be sent; nothing is kept for a second try.
+ * It reads each chunk only when it can be sent, and keeps nothing for retransmission.
  */
 export class SnapshotSender {
-  /** What came of it; the host reports it to the leader's replica, and is done with this. */
+  /** The result, which the driver must report to the Raft leader. Null while in progress. */
   outcome: 'installed' | 'needless' | 'failed' | null = null
-  /** Why it failed. */
+  /** The reason for a failure. */
   reason = ''
   readonly #offer: SnapshotOffer
   readonly #source: SnapshotSource
@@ -59,7 +59,7 @@ export class SnapshotSender {
   #credit = 0
   #sum: number
   #heardMs: number
-  /** The receiver has said a word: it is there. */
+  /** Whether the receiver has responded at all. */
   #answered = false
   #recordsDone = false
 
@@ -79,21 +79,23 @@ export class SnapshotSender {
     this.#heardMs = nowMs
     this.#answered = true
     if (message.type === 'credit') this.#credit = Math.max(this.#credit, message.upTo)
-    else if (message.type === 'cancel') this.#finish('failed', `the receiver gave up: ${message.reason}`)
-    else if (message.outcome === 'installed' && this.#stage !== 'ended') this.cancel('it ended before its end')
+    else if (message.type === 'cancel') this.#finish('failed', `the receiver cancelled: ${message.reason}`)
+    else if (message.outcome === 'installed' && this.#stage !== 'ended')
+      this.cancel('the receiver reported success before the last chunk')
     else this.#finish(message.outcome)
   }
 
-  /** The host gives up: the leadership is lost, the range is gone, the connection is. */
+  /** Aborts the stream, for example because the leadership, the range or the connection was lost. */
   cancel(reason: string): void {
     if (this.outcome !== null) return
     this.#cancel = { type: 'cancel', stream: this.#offer.stream, reason }
     this.#finish('failed', reason)
   }
 
-  /** The next message; null where there is none now. Ask again after {@link receive}, or {@link waitMs}. */
+  /** Returns the next message to send, or null. Call it again after {@link receive} or after {@link waitMs}. */
   next(nowMs: number): SnapshotMessage | null {
-    if (this.outcome === null && nowMs - this.#heardMs >= this.#silenceMsMax) this.cancel('nothing was heard')
+    if (this.outcome === null && nowMs - this.#heardMs >= this.#silenceMsMax)
+      this.cancel('timed out waiting for the receiver')
     const cancel = this.#cancel
     this.#cancel = null
     if (this.outcome !== null) return cancel
@@ -104,10 +106,13 @@ export class SnapshotSender {
     return this.#stage === 'chunks' && this.waitMs(nowMs) === 0 ? this.#nextChunk(nowMs) : null
   }
 
-  /** How long until there may be a message without another one coming in: at most until the silence is too long. */
+  /**
+   * Returns the time until {@link next} should be called if no message arrives. It is at most the time left until the
+   * timeout.
+   */
   waitMs(nowMs: number): number {
     const left = this.#silenceMsMax - (nowMs - this.#heardMs)
-    // In whole ms: a timer for what is lost in rounding would ring for ever.
+    // Round up to whole ms: a timer for a fraction that is lost in rounding would fire in an endless loop.
     const silenceMs = left <= 0 ? 0 : Math.ceil(left)
     if (this.#stage === 'offer') return 0
     if (this.#stage === 'ended' || this.#sent >= this.#credit) return silenceMs
@@ -133,7 +138,7 @@ export class SnapshotSender {
     return { type: 'chunk', stream, number: ++this.#sent, bytes, checksum: this.#sum }
   }
 
-  /** Records first, so that those of the last batch are known at the end. */
+  /** Returns the next pair. Metadata comes first, and its final records are set aside for the end message. */
   #nextPair(): Pair | null {
     const { data, records } = this.#source
     while (!this.#recordsDone) {
@@ -149,7 +154,7 @@ export class SnapshotSender {
   }
 
   #finish(outcome: 'installed' | 'needless' | 'failed', reason = ''): void {
-    assert(this.outcome === null, 'A stream ends once')
+    assert(this.outcome === null, 'A snapshot stream must finish only once')
     this.outcome = outcome
     this.reason = reason
     if (!this.#recordsDone) this.#source.records.close()

@@ -1,6 +1,6 @@
 /**
- * Bandwidth that several streams share: bytes come at a steady rate, and are saved up to a burst. Whoever comes while
- * there is something gets all it asks for; the debt is paid before the next.
+ * A token bucket that limits the total bandwidth of several streams. While the balance is positive, a caller may take
+ * any amount; the next caller then waits until the deficit is refilled.
  */
 export class TokenBucket {
   readonly #bytesPerSecond: number
@@ -15,7 +15,7 @@ export class TokenBucket {
     this.#atMs = nowMs
   }
 
-  /** Until something can be taken, in ms; 0 = now. */
+  /** Returns the ms until bytes can be taken; 0 if they can now. */
   waitMs(nowMs: number): number {
     this.#refill(nowMs)
     return this.#bytes > 0 ? 0 : Math.max(1, Math.ceil((-this.#bytes * 1000) / this.#bytesPerSecond))

@@ -6,7 +6,7 @@ import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './contract.ts'
 
 /**
- * One message of a stream:
+ * Wire format of a snapshot stream message:
  *
  *     version u8 | kind u8 | stream | by kind:
  *       1 offer    from to term, snapshot, descriptor
@@ -16,7 +16,7 @@ import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './co
  *       5 done     needless?
  *       6 cancel   reason
  *
- * Numbers are varints; bytes, keys and values have their length in front. What is read points into the message.
+ * Numbers are varints. Bytes, keys and values are length-prefixed, and are decoded as views into the message.
  */
 const VERSION = 1
 const KINDS = { offer: 1, chunk: 2, end: 3, credit: 4, done: 5, cancel: 6 } as const
@@ -33,18 +33,18 @@ export function encodeSnapshotMessage(message: SnapshotMessage): Uint8Array {
   return bytes.take()
 }
 
-/** Throws a BrokerError where the bytes are malformed. */
+/** Decodes a message. Throws a BrokerError if it is malformed. */
 export function decodeSnapshotMessage(frame: Uint8Array): SnapshotMessage {
-  const cursor = new FrameCursor(frame, 'a message of a snapshot')
+  const cursor = new FrameCursor(frame, 'a snapshot message')
   const version = cursor.u8()
-  if (version !== VERSION) throw cursor.malformed(`version ${version} is not known here`)
+  if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
   const kind = cursor.u8()
   const message = readBody(cursor, kind, cursor.varint())
-  if (!cursor.done) throw cursor.malformed('it does not end')
+  if (!cursor.done) throw cursor.malformed('unexpected trailing bytes')
   return message
 }
 
-/** Of an offer, as it was written: what all other checksums of its stream go on from. */
+/** Returns the checksum of the encoded offer, which seeds the stream's running checksum. */
 export function checksumOfOffer(offer: SnapshotOffer, checksum: Checksum): number {
   return checksum(encodeSnapshotMessage(offer), 0)
 }
@@ -95,7 +95,7 @@ function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMe
       const descriptor = decodeDescriptor(cursor.data())
       const { id, service } = descriptor
       if (!SERVICES.includes(service)) throw cursor.malformed(`"${service}" is not a service`)
-      if (id === '' || id.includes('\0')) throw cursor.malformed(`"${id}" is not the name of a range`)
+      if (id === '' || id.includes('\0')) throw cursor.malformed(`"${id}" is not a valid range id`)
       return { type: 'offer', stream, ...ends, snapshot, descriptor }
     }
     case KINDS.chunk: {
@@ -107,7 +107,7 @@ function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMe
       const chunks = cursor.varint()
       const checksum = cursor.varint()
       const count = cursor.varint()
-      if (count > LAST_RECORDS_MAX) throw cursor.malformed(`${count} records make a range`)
+      if (count > LAST_RECORDS_MAX) throw cursor.malformed(`too many final records: ${count}`)
       const last = Array.from({ length: count }, () => ({ key: cursor.data(), value: cursor.data() }))
       return { type: 'end', stream, chunks, checksum, last }
     }
@@ -118,6 +118,6 @@ function readBody(cursor: FrameCursor, kind: number, stream: number): SnapshotMe
     case KINDS.cancel:
       return { type: 'cancel', stream, reason: cursor.text(REASON_BYTES_MAX) }
     default:
-      throw cursor.malformed(`${kind} is not a kind of message that is known here`)
+      throw cursor.malformed(`unknown message kind ${kind}`)
   }
 }

@@ -4,29 +4,35 @@ import type { Engine } from '../engine/engine.ts'
 import { BatchMeter } from './health/batch-metrics.ts'
 import { type Gathered, hasWrites, mayWait, nothingGathered } from './write-batch.ts'
 
-/** How long effects that are seen already may wait for a batch that somebody waits for, in ms. */
+/**
+ * How long the writes of committed entries, which are already visible from memory, may wait to share a more urgent
+ * batch, in ms.
+ */
 const LAZY_MS = 20
 
 export interface BatchesOptions {
   engine: Engine
   clock: Clock
-  /** Asks for a turn of the loop: something may begin now. */
+  /** Schedules an iteration of the store loop. */
   wake(): void
   landed(landings: readonly (() => void)[]): void
   failed(error: Error): void
 }
 
-/** What turns gather, and when it goes to the disk: one batch at a time, so that a slow disk makes larger ones. */
+/**
+ * Collects writes and decides when to send them to the engine. Only one batch is in flight, so a slower disk gets
+ * larger batches.
+ */
 export class Batches {
-  /** For the next batch. */
+  /** The writes collected for the next batch. */
   gathered: Gathered = nothingGathered()
-  /** One is under way. */
+  /** Whether a batch is in flight. */
   writing = false
   readonly #options: BatchesOptions
   readonly #meter = new BatchMeter()
-  /** What is gathered began when it might: it only waits for the one under way. */
+  /** Whether the next batch is ready and waits only for the one in flight. */
   #due = false
-  /** Until then lazy effects wait; 0 = there are none. */
+  /** Deadline for writing a batch that holds only deferrable writes; 0 if there is none. */
   #lazyMs = 0
   #stopTimer: (() => void) | null = null
   #timerMs = 0
@@ -39,7 +45,10 @@ export class Batches {
     return hasWrites(this.gathered)
   }
 
-  /** The turn has gathered all that it could. `ends`: nothing more comes. */
+  /**
+   * Called at the end of a loop iteration. Writes the batch unless it can be deferred. `ends` means that the store is
+   * closing.
+   */
   turned(ends: boolean): void {
     if (!hasWrites(this.gathered)) return
     if (mayWait(this.gathered) && this.#lazyWaitMs(this.#options.clock.monotonic()) > 0 && !ends) return
@@ -47,7 +56,7 @@ export class Batches {
     this.write()
   }
 
-  /** Begins a batch of all that is gathered, unless one is under way. */
+  /** Writes the collected batch, unless one is already in flight. */
   write(): void {
     const { gathered } = this
     if (this.writing || !hasWrites(gathered)) return
@@ -70,12 +79,15 @@ export class Batches {
     )
   }
 
-  /** The one before has landed: what waited only for that goes. */
+  /** Called when a batch completes. Starts the next one if it was waiting only for that. */
   follow(): void {
     if (this.#due || this.gathered.ample) this.write()
   }
 
-  /** Asks for a turn when what waits may begin. `others`: something waits that is not gathered yet. */
+  /**
+   * Schedules the loop iteration that starts the next batch. `others` means that some replicas have work not yet in the
+   * batch.
+   */
   plan(others: boolean): void {
     const pending = hasWrites(this.gathered) && !this.#due
     if (!pending && !others) return
@@ -90,7 +102,7 @@ export class Batches {
     this.#meter.collect(sink)
   }
 
-  /** Forgets the turn that was planned. */
+  /** Cancels the scheduled wake-up. */
   stop(): void {
     this.#stopTimer?.()
     this.#stopTimer = null

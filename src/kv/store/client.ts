@@ -5,22 +5,26 @@ import type { RangeTransport } from '../client/transport.ts'
 import type { Coprocessor } from '../range/coprocessor.ts'
 import type { ServeOptions, StoreOptions } from './options.ts'
 
-/** A client beside a store. `lacking`: why this store takes nothing that needs space; null while it does. */
+/**
+ * Creates a range client for this store's process. `diskFullError` returns an error while the local disk is almost
+ * full, and otherwise null.
+ */
 export function makeClient<Command, Response, Query, Answer, Effect>(
   { engine, storeId, clock, random, log }: StoreOptions,
   coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
   transport: RangeTransport<Command, Response, Query, Answer>,
   options: ServeOptions<Command>,
-  lacking: () => BrokerError | null,
+  diskFullError: () => BrokerError | null,
 ): RoutedClient<Command, Response, Query, Answer> {
   const grows = (command: Command) => coprocessor.grows?.(command) ?? true
   return new RoutedClient<Command, Response, Query, Answer>({
     ...{ service: coprocessor.service, transport, clock, random, log },
-    // Neither a clock that was set back nor a generator that begins again may name two clients alike.
+    // Combine several sources, so that neither a clock step nor a repeated random seed can give two clients the same
+    // id.
     incarnation: `${storeId}/${engine.durable()}-${clock.now()}-${randomName(random, 10)}`,
     commandBytes: options.commandBytes,
     grows,
-    refuses: (command) => (grows(command) ? lacking() : null),
+    refuses: (command) => (grows(command) ? diskFullError() : null),
     limits: options.clientLimits ?? {},
   })
 }

@@ -1,21 +1,21 @@
 import type { Clock } from '../../base/clock.ts'
 
-/** Longest sleep: a wall clock that jumps is noticed then. */
+/** Maximum timer delay, so that a jump of the wall clock is noticed within this time. */
 const WAIT_MS_MAX = 60_000
 
-/** One timer for the timed work of all ranges. It may ring too early, never too late. */
+/** A single timer for the scheduled commands of all ranges. It may fire early, but never late. */
 export class DueTimer {
   readonly #clock: Clock
-  readonly #ring: () => void
+  readonly #onDue: () => void
   #stop: (() => void) | null = null
   #dueMs = Number.POSITIVE_INFINITY
 
-  constructor(clock: Clock, ring: () => void) {
+  constructor(clock: Clock, onDue: () => void) {
     this.#clock = clock
-    this.#ring = ring
+    this.#onDue = onDue
   }
 
-  /** Rings at `dueMs`, wall clock, or before. */
+  /** Makes the timer fire no later than the wall-clock time `dueMs`. */
   set(dueMs: number): void {
     if (dueMs >= this.#dueMs) return
     this.#dueMs = dueMs
@@ -24,7 +24,7 @@ export class DueTimer {
     this.#stop = this.#clock.after(delayMs, () => {
       this.#stop = null
       this.#dueMs = Number.POSITIVE_INFINITY
-      this.#ring()
+      this.#onDue()
     })
   }
 

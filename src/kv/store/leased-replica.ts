@@ -5,17 +5,17 @@ import type { Frozen } from '../range/merge.ts'
 import type { Group } from './replica/raft-group.ts'
 import type { HeldAnswer, ReplicaWatcher, WatchedReplica } from './replica-observer.ts'
 
-/** What the replicas of one store share: see {@link MatchLeases}. */
+/** What {@link MatchLeases} provides to the leased replicas of one store. */
 export interface LeaseHome {
-  /** Its store: replicas are named by their stores. */
+  /** The store id, which identifies its replicas in the lease protocol. */
   readonly name: string
   readonly lease: LeaseOptions
-  /** Monotonic ms. Whoever asks hears of a sleep of the machine first. */
+  /** Returns monotonic ms. If the machine was suspended, all leases are invalidated before it returns. */
   now(): number
   send(to: string, range: string, message: MatchMessage): void
-  /** A lease counts that did not, or keys are another range's. */
+  /** Called when a lease becomes valid or a range boundary changes. */
   changed(): void
-  /** It may have something to do before it is looked at next. */
+  /** Called after each step of the replica, whose next deadline may have moved. */
   stepped(replica: LeasedReplica, nowMs: number): void
   released(replica: LeasedReplica, heldMs: number): void
   closed(replica: LeasedReplica): void
@@ -26,33 +26,33 @@ interface Held {
   sinceMs: number
 }
 
-/** Answers of one range that are held back, at most: entries, each with the commands of many. */
+/** Maximum number of entries per range whose responses are held back. Each entry can carry many commands. */
 const HELD_MAX = 10_000
-/** Asks that wait until a majority has confirmed the leader: a few of each holder. */
-const ASKS_MAX = 1_024
+/** Maximum lease requests queued while a quorum confirms the leadership. Each holder sends only a few. */
+const PENDING_REQUESTS_MAX = 1_024
 
-/** One replica's match leases: what the group says goes to the machine, what the machine says is done. */
+/** Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. */
 export class LeasedReplica implements ReplicaWatcher {
   readonly #replica: WatchedReplica
-  readonly #home: LeaseHome
+  readonly #context: LeaseHome
   readonly #machine: MatchReplica<Held>
-  /** Of the leader machine; null: this replica does not lead. */
+  /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
-  /** A majority has acknowledged a heartbeat that was sent later than this. */
+  /** A quorum has acknowledged a heartbeat that was sent after this time. */
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming = false
-  #doubtMs = Number.NEGATIVE_INFINITY
-  #asks: ((nowMs: number) => void)[] = []
+  #invalidatedMs = Number.NEGATIVE_INFINITY
+  #pendingRequests: ((nowMs: number) => void)[] = []
   #holds = false
   #boundary: RangeDescriptor
   #frozen: Frozen | null
   #closed = false
 
-  /** @param incarnation not used before, by any replica of this name */
+  /** @param incarnation a number that no replica on this store has used before */
   constructor(replica: WatchedReplica, home: LeaseHome, incarnation: number) {
     const { range } = replica
     this.#replica = replica
-    this.#home = home
+    this.#context = home
     this.#boundary = range.descriptor
     this.#frozen = range.merge.frozen
     const { name, lease } = home
@@ -67,12 +67,15 @@ export class LeasedReplica implements ReplicaWatcher {
     return this.#boundary
   }
 
-  /** The range whose lease must count too, for it may have taken this one over already; null = none. */
+  /**
+   * While this range is frozen: the left range, which may already have absorbed it and whose lease must therefore be
+   * valid too. Otherwise null.
+   */
   get left(): string | null {
     return this.#frozen?.left ?? null
   }
 
-  /** Its table may be matched against until then. */
+  /** When the lease expires. Until then the replica's routes may be used for matching. */
   get untilMs(): number {
     return this.#machine.untilMs
   }
@@ -81,43 +84,46 @@ export class LeasedReplica implements ReplicaWatcher {
     return this.#machine.heldAnswers
   }
 
-  /** When {@link tick} has something to do. Who is alone asks itself when it wants a lease. */
+  /**
+   * When {@link tick} must next run. Never for a range that has always had one replica, which grants itself leases on
+   * demand.
+   */
   nextMs(nowMs: number): number {
-    return isLonely(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
+    return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
   }
 
   ledBy(): void {
     const { group } = this.#replica
-    const nowMs = this.#home.now()
+    const nowMs = this.#context.now()
     if (!group.leads && this.#ledTerm !== null) {
       this.#ledTerm = null
-      this.#asks = []
+      this.#pendingRequests = []
       this.#machine.deposed()
     } else if (group.leads && this.#ledTerm !== group.term) {
       this.#ledTerm = group.term
       this.#confirmedMs = Number.NEGATIVE_INFINITY
-      this.#machine.led(isLonely(group) ? Number.NEGATIVE_INFINITY : nowMs)
+      this.#machine.led(isOnlyReplicaEver(group) ? Number.NEGATIVE_INFINITY : nowMs)
     }
     this.tick(nowMs)
   }
 
   merged(): void {
-    if (!isLonely(this.#replica.group)) this.#machine.adopt(this.#home.now())
+    if (!isOnlyReplicaEver(this.#replica.group)) this.#machine.adopt(this.#context.now())
   }
 
   applied(index: number): void {
-    const nowMs = this.#home.now()
+    const nowMs = this.#context.now()
     const { descriptor, merge } = this.#replica.range
     this.#machine.applied(index, nowMs)
     const isOther = descriptor !== this.#boundary || merge.frozen !== this.#frozen
     this.#boundary = descriptor
     this.#frozen = merge.frozen
     this.#perform(nowMs)
-    if (isOther) this.#home.changed()
+    if (isOther) this.#context.changed()
   }
 
   answers(index: number, answer: HeldAnswer): void {
-    const nowMs = this.#home.now()
+    const nowMs = this.#context.now()
     this.#machine.hold(index, { answer, sinceMs: nowMs }, nowMs)
     this.#perform(nowMs)
   }
@@ -125,21 +131,22 @@ export class LeasedReplica implements ReplicaWatcher {
   closed(): void {
     if (this.#closed) return
     this.#closed = true
-    this.#asks = []
+    this.#pendingRequests = []
     this.#machine.deposed()
-    this.#perform(this.#home.now())
-    this.#home.closed(this)
+    this.#perform(this.#context.now())
+    this.#context.closed(this)
   }
 
   received(from: string, message: MatchMessage): void {
-    const nowMs = this.#home.now()
+    const nowMs = this.#context.now()
     if (message.type === 'ask' && this.#replica.group.leads) {
-      if (message.ask.holder === from) this.#asked((atMs) => this.#machine.received(from, message, atMs), nowMs)
+      if (message.ask.holder === from)
+        this.#onLeaseRequest((atMs) => this.#machine.received(from, message, atMs), nowMs)
     } else this.#machine.received(from, message, nowMs)
     this.#perform(nowMs)
   }
 
-  /** Asks for a lease where it is time to, and lets go what time allows. */
+  /** Renews the lease if that is due, and releases responses whose wait has expired. */
   tick(nowMs: number): void {
     const { group } = this.#replica
     this.#machine.follows(group.leaderStore)
@@ -150,43 +157,48 @@ export class LeasedReplica implements ReplicaWatcher {
     this.#perform(nowMs)
   }
 
-  /** A lease is wanted: it is asked for now. */
+  /** Requests a lease immediately. */
   want(nowMs: number): void {
     this.#machine.want()
     this.tick(nowMs)
   }
 
   doubt(nowMs: number): void {
-    this.#doubtMs = nowMs
+    this.#invalidatedMs = nowMs
     this.#confirmedMs = Number.NEGATIVE_INFINITY
     this.#machine.doubt(nowMs)
     this.#holds = false
   }
 
-  /** Leases run from the last confirmation on: one that is too old is renewed first. */
-  #asked(grant: (nowMs: number) => void, nowMs: number): void {
-    if (nowMs - this.#confirmedMs < this.#home.lease.askMs) {
+  /**
+   * Handles a lease request. Leases start at the last leadership confirmation, so a stale confirmation is renewed
+   * first.
+   */
+  #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
+    if (nowMs - this.#confirmedMs < this.#context.lease.askMs) {
       this.#machine.committed(this.#replica.group.status().commit)
       grant(nowMs)
-    } else if (this.#asks.length < ASKS_MAX) this.#asks.push(grant)
+    } else if (this.#pendingRequests.length < PENDING_REQUESTS_MAX) this.#pendingRequests.push(grant)
     this.#confirm(nowMs)
   }
 
-  /** Lets a majority confirm that this replica leads, twice as often as somebody asks: it is the group's heartbeat. */
+  /**
+   * Confirms the leadership with a quorum, at twice the lease renewal rate. This also serves as the group's heartbeat.
+   */
   #confirm(askedMs: number): void {
-    if (this.#confirming || askedMs - this.#confirmedMs < this.#home.lease.askMs / 2) return
+    if (this.#confirming || askedMs - this.#confirmedMs < this.#context.lease.askMs / 2) return
     this.#confirming = true
     const term = this.#ledTerm
     this.#replica.confirm((leads) => {
       this.#confirming = false
       if (this.#closed || !leads || term !== this.#ledTerm) return
-      const nowMs = this.#home.now()
-      if (askedMs > this.#doubtMs) this.#confirmedMs = askedMs
+      const nowMs = this.#context.now()
+      if (askedMs > this.#invalidatedMs) this.#confirmedMs = askedMs
       this.#machine.confirmed(askedMs)
-      // Who may read knows what all leaders before it have committed.
+      // A leader that is granted a ReadIndex read knows every entry committed in earlier terms.
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
-      for (const ask of this.#asks.splice(0)) ask(nowMs)
+      for (const ask of this.#pendingRequests.splice(0)) ask(nowMs)
       if (!this.#machine.holds(nowMs)) this.#machine.want()
       this.#machine.tick(nowMs)
       this.#perform(nowMs)
@@ -195,26 +207,26 @@ export class LeasedReplica implements ReplicaWatcher {
 
   #perform(nowMs: number): void {
     const { messages, released, givenUp } = this.#machine.ready()
-    for (const { to, message } of messages) this.#home.send(to, this.id, message)
+    for (const { to, message } of messages) this.#context.send(to, this.id, message)
     const holds = this.#machine.holds(nowMs)
     const gained = holds && !this.#holds
     this.#holds = holds
     for (const { answer, sinceMs } of released) {
-      this.#home.released(this, nowMs - sinceMs)
+      this.#context.released(this, nowMs - sinceMs)
       answer.release()
     }
     if (givenUp.length > 0) {
       const hint = { range: this.id, leader: this.#replica.group.leaderStore }
-      const message = `Cannot tell who matches by it: the replica of range "${this.id}" here does not lead any more`
+      const message = `Cannot confirm that all nodes have the route change: this node no longer leads range "${this.id}"`
       const error = new BrokerError('UNAVAILABLE', message, { hint })
       for (const { answer } of givenUp) answer.giveUp(error)
     }
-    if (gained) this.#home.changed()
-    if (!this.#closed) this.#home.stepped(this, nowMs)
+    if (gained) this.#context.changed()
+    if (!this.#closed) this.#context.stepped(this, nowMs)
   }
 }
 
-/** Nobody else can have a lease: the only replica is here, and never fed another one. */
-function isLonely({ alone, nextReplica, replica }: Group): boolean {
+/** Whether this is the only replica that the range has ever had, so that no other node can hold a lease. */
+function isOnlyReplicaEver({ alone, nextReplica, replica }: Group): boolean {
   return alone && replica === 1 && nextReplica === 2
 }

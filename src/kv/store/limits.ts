@@ -1,24 +1,26 @@
-/** What a store takes at once. */
+/** Limits on a store's queues, entries and logs. */
 export interface StoreLimits {
-  /** Most commands and bytes under way for each range: beyond, OVERLOADED. Default 131,072 and 128 MiB. */
+  /**
+   * Maximum pending commands and bytes per range. Further requests fail with OVERLOADED. Default 131,072 and 128 MiB.
+   */
   commandsMax: number
   bytesMax: number
   /**
-   * Most commands and bytes of one entry: bounds a turn, and what a heartbeat waits behind. Default 4,096 and 1 MiB; one batch
-   * always fits.
+   * Maximum commands and bytes per log entry. This bounds a loop iteration and the delay of a heartbeat. A single
+   * client batch is never split. Default 4,096 and 1 MiB.
    */
   entryCommandsMax: number
   entryBytesMax: number
-  /** Most commands of timed work in one entry. Default 256. */
+  /** Maximum scheduled commands per entry. Default 256. */
   dueMax: number
   /**
-   * Log entries kept that are applied here, unless every replica is known to have them: what one lacks that was away for a moment.
-   * Who is alone keeps none. Default 16 MiB.
+   * Bytes of applied log entries kept so that a replica that was briefly offline can catch up without a snapshot.
+   * Entries that all replicas are known to have are not kept, and a single replica keeps none. Default 16 MiB.
    */
   logBytesGroup: number
   /**
-   * The same and what a follower has not answered; while one is sent a state, and what comes meanwhile, four times as
-   * much. Default 64 MiB.
+   * Maximum log size that a leader keeps for followers that have not acknowledged it. The limit is four times higher
+   * while a follower receives a snapshot and catches up after it. Default 64 MiB.
    */
   logBytesMax: number
 }

@@ -6,17 +6,17 @@ import { LeasedReplica, type LeaseHome } from './leased-replica.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 
 export interface MatchLeasesOptions {
-  /** Of this store. */
+  /** The id of this store. */
   name: string
   clock: Clock
   random: Random
   log: Logger
-  /** To the same range on another store; may be lost. */
+  /** Sends a message to the range's replica on another store. Delivery is not guaranteed. */
   send(to: string, range: string, message: MatchMessage): void
   lease?: LeaseOptions
 }
 
-/** Keys that may be matched for QoS 1 and 2 until `untilMs`, monotonic. */
+/** A key span whose routes may be matched for QoS 1 and 2 until the monotonic time `untilMs`. */
 export interface LeasedSpan {
   range: string
   /** Inclusive; undefined = from the first key. */
@@ -27,25 +27,25 @@ export interface LeasedSpan {
 }
 
 /** A longer suspend of the machine invalidates the leases. */
-const SLEPT_MS = 20
-/** Between two looks at what time brings, at least: what is due together goes in one frame. */
-const LOOK_MS_MIN = 20
-/** Between two times that all leases are asked for at once. */
+const SUSPEND_MS_MAX = 20
+/** Minimum interval between timer ticks, so that renewals that are due together share one frame. */
+const TICK_MS_MIN = 20
+/** Minimum interval between on-demand requests for all missing leases. */
 const WANT_MS = 20
 const WARN_MS = 10_000
 
-/** Seconds: applied elsewhere in a round trip; else the end of a lease. */
+/** Histogram buckets in seconds. A response is normally held for one round trip, and at worst until a lease expires. */
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
 /**
- * The match leases of a store's replicas of one service: whether its tables may be matched against, and when the answers
- * to mutations may go out of what this store leads. The machines are in `kv/lease`; this is their host.
+ * Manages the match leases of one service's replicas on this store. It determines whether the local routes may be used
+ * for matching, and when a leader may acknowledge a route change. It drives the state machines in `kv/lease`.
  *
- * Who is the only one, and always was, has its leases from itself, without a message or a timer.
+ * A range that has always had a single replica grants itself leases, without messages or timers.
  */
 export class MatchLeases implements MetricSource {
   readonly #options: MatchLeasesOptions
-  readonly #home: LeaseHome
+  readonly #context: LeaseHome
   readonly #replicas = new Map<string, LeasedReplica>()
   readonly #listeners: (() => void)[] = []
   readonly #held = new Histogram(HELD_SECONDS)
@@ -63,9 +63,10 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Above it is counted: what another process, or another replica of the range here, was granted is nobody's.
+    // Start at a random base, so that a lease granted to an earlier process or replica is never taken for a current
+    // one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
-    this.#home = {
+    this.#context = {
       ...{ name, lease, send },
       now: () => this.now(),
       changed: () => this.#changed(),
@@ -78,31 +79,33 @@ export class MatchLeases implements MetricSource {
     }
   }
 
-  /** Watches the replicas of the service. */
+  /** Attaches lease handling to a replica of the service. */
   readonly watch: WatchReplicas = (replica) => {
-    const leased = new LeasedReplica(replica, this.#home, ++this.#incarnation)
+    const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
     this.#replicas.set(replica.id, leased)
     this.#changed()
     return leased
   }
 
-  /** Monotonic ms, for {@link spans}. Where the machine slept, no lease counts any more when this returns. */
+  /**
+   * Returns monotonic ms to compare with {@link spans}. If the machine was suspended, all leases are invalidated first.
+   */
   now(): number {
     const { clock } = this.#options
     const nowMs = clock.monotonic()
     const suspendedMs = clock.suspendedMs?.() ?? 0
-    const slept = suspendedMs - this.#suspendedMs > SLEPT_MS
+    const slept = suspendedMs - this.#suspendedMs > SUSPEND_MS_MAX
     this.#suspendedMs = suspendedMs
-    if (slept) this.#doubt(nowMs)
+    if (slept) this.#invalidateAll(nowMs)
     return nowMs
   }
 
-  /** What another store says. */
+  /** Handles a lease message from another store. */
   received(from: string, range: string, message: MatchMessage): void {
     this.#replicas.get(range)?.received(from, message)
   }
 
-  /** The keys of all replicas here. */
+  /** Returns the key span and lease expiry of every local replica. */
   spans(): LeasedSpan[] {
     return Array.from(this.#replicas.values(), (replica) => {
       const { start, end } = replica.boundary
@@ -110,12 +113,12 @@ export class MatchLeases implements MetricSource {
     })
   }
 
-  /** Tells when {@link spans} say less than they did, or when a lease counts that did not; not when one is renewed. */
+  /** Calls `listener` when {@link spans} shrink or a lease becomes valid. It is not called for renewals. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }
 
-  /** Somebody waits for leases: they are asked for at once. */
+  /** Requests all missing leases immediately, because a publish is waiting for them. */
   want(): void {
     const nowMs = this.now()
     if (nowMs - this.#wantedMs < WANT_MS || this.#stopped) return
@@ -136,11 +139,27 @@ export class MatchLeases implements MetricSource {
       if (this.#untilMs(replica) > nowMs) holds++
       held += replica.heldAnswers
     }
-    sink.gauge('flockmq_match_leases', 'Ranges of routes here with a lease, by which QoS 1 and 2 are matched', holds)
-    sink.gauge('flockmq_match_lease_ranges', 'Ranges of routes here', this.#replicas.size)
-    sink.gauge('flockmq_match_held_answers', 'Answers to route changes that wait for other nodes', held)
-    sink.histogram('flockmq_match_held_seconds', 'How long answers to route changes waited for other nodes', this.#held)
-    sink.counter('flockmq_match_sleeps_total', 'Times that this machine slept, and gave up its leases', this.#sleeps)
+    sink.gauge(
+      'flockmq_match_leases',
+      'Local route ranges with a valid match lease, which is needed to match QoS 1 and 2 messages',
+      holds,
+    )
+    sink.gauge('flockmq_match_lease_ranges', 'Route ranges with a replica on this node', this.#replicas.size)
+    sink.gauge(
+      'flockmq_match_held_answers',
+      'Route change acknowledgements currently waiting for other nodes to apply the change',
+      held,
+    )
+    sink.histogram(
+      'flockmq_match_held_seconds',
+      'Time that route change acknowledgements waited for other nodes to apply the change',
+      this.#held,
+    )
+    sink.counter(
+      'flockmq_match_sleeps_total',
+      'Times that match leases were invalidated because this machine was suspended',
+      this.#sleeps,
+    )
   }
 
   #untilMs({ untilMs, left }: LeasedReplica): number {
@@ -148,7 +167,7 @@ export class MatchLeases implements MetricSource {
     return Math.min(untilMs, this.#replicas.get(left)?.untilMs ?? Number.NEGATIVE_INFINITY)
   }
 
-  #doubt(nowMs: number): void {
+  #invalidateAll(nowMs: number): void {
     this.#sleeps++
     for (const replica of this.#replicas.values()) replica.doubt(nowMs)
     this.#changed()
@@ -166,21 +185,18 @@ export class MatchLeases implements MetricSource {
     if (heldMs <= lease.leaseMs || nowMs - this.#warnedMs < WARN_MS) return
     this.#warnedMs = nowMs
     const ms = Math.round(heldMs)
-    log.warn(
-      { range: id, heldMs: ms },
-      `Changes of routes in range "${id}" were answered late: no lease takes ${ms} ms`,
-    )
+    log.warn({ range: id, heldMs: ms }, 'Route change acknowledged late: it waited longer than a match lease lasts')
   }
 
   #schedule(atMs: number, nowMs: number): void {
-    const dueMs = Math.max(atMs, nowMs + LOOK_MS_MIN)
+    const dueMs = Math.max(atMs, nowMs + TICK_MS_MIN)
     if (dueMs >= this.#nextMs || this.#stopped) return
     this.#stopTimer?.()
     this.#nextMs = dueMs
-    this.#stopTimer = this.#options.clock.after(dueMs - nowMs, () => this.#look())
+    this.#stopTimer = this.#options.clock.after(dueMs - nowMs, () => this.#tick())
   }
 
-  #look(): void {
+  #tick(): void {
     this.#nextMs = Number.POSITIVE_INFINITY
     const nowMs = this.now()
     let nextMs = Number.POSITIVE_INFINITY

@@ -21,36 +21,42 @@ export interface StoreOptions {
   random: Random
   storeId: string
   log: Logger
-  /** The disk has lost writes that were acknowledged: replicas of groups are given up, and made anew. Default false. */
+  /**
+   * Set if the disk has lost acknowledged writes. Replicas of replicated ranges are then dropped and rebuilt. Default
+   * false.
+   */
   lossy?: boolean
-  /** Runs a callback after what runs now: a turn of the loop. Default setImmediate. */
+  /** Schedules an iteration of the store loop. Default setImmediate. */
   defer?: (callback: () => void) => void
-  /** The disk failed: what is on it is unknown, so the process must end. Default: the store refuses everything. */
+  /**
+   * Called after a failed write. The disk's contents are then unknown, so the process must exit. By default the store
+   * only rejects all requests.
+   */
   fatal?: (error: Error) => void
-  /** Applies each entry as read back from its bytes: tests prove so that encode and decode are faithful. */
+  /** For tests: applies each entry after an encode and decode round trip, to verify the codecs. */
   decodeAlways?: boolean
   limits?: Partial<StoreLimits>
   streamLimits?: Partial<StreamLimits>
   pressureLimits?: Partial<PressureLimits>
   raftLimits?: Partial<RaftLimits>
-  /** Takes packets for other stores; may lose, delay and repeat them. Default: there is no other store. */
+  /** Sends packets to another store. It may lose, delay or duplicate them. By default packets are dropped. */
   send?: (store: string, packets: readonly Packet[]) => void
-  /** All stores that are known now. Default: those that the ranges here name. */
+  /** Returns all currently known stores. By default only the stores in local range descriptors are contacted. */
   stores?: () => readonly string[]
-  /** Of all snapshots that are sent. Default 64 MiB. */
+  /** Total bandwidth limit for outgoing snapshots. Default 64 MiB/s. */
   snapshotBytesPerSecond?: number
 }
 
-/** How a service's ranges are opened. */
+/** Options for opening a service's ranges. */
 export interface OpenOptions extends Partial<Beginning> {
-  /** Hears of each replica that is served here. Default: nobody does. */
+  /** Called for each local replica when it opens, to attach a watcher. Default: none. */
   watch?: WatchReplicas | undefined
 }
 
 export interface ServeOptions<Command> {
-  /** Where a new service's key space is cut at once: n keys give n + 1 ranges. */
+  /** Split keys for a new service's key space: n keys give n + 1 ranges. */
   initialSplits?: readonly Uint8Array[]
-  /** Approximate size of a command, for limits. Default 64 bytes for each. */
+  /** Estimates the size of a command for the queue limits. Default 64 bytes. */
   commandBytes?: (command: Command) => number
   clientLimits?: Partial<ClientLimits>
   /** See {@link OpenOptions.watch}. */

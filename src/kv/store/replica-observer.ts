@@ -5,14 +5,14 @@ import type { RangeDescriptor, Reader } from '../range/coprocessor.ts'
 import type { MergeState } from '../range/merge.ts'
 import type { Group } from './replica/raft-group.ts'
 
-/** A replica of a served range, as those see it who give out or hold leases by what its group says: see `kv/lease`. */
+/** The view of a replica that lease grantors and holders get; see `kv/lease`. */
 export interface WatchedReplica {
   readonly id: string
   readonly group: Group
   readonly range: {
-    /** As shown. */
+    /** The descriptor that clients currently see. */
     readonly descriptor: RangeDescriptor
-    /** As applied. */
+    /** The descriptor as of the last applied entry. */
     readonly latest: RangeDescriptor
     readonly halted: string | null
     readonly reader: Reader
@@ -20,8 +20,8 @@ export interface WatchedReplica {
     readonly applied: { readonly index: number }
   }
   /**
-   * Of a leader: asks a majority whether it still is. True: one says so by a heartbeat that was sent after this call. It
-   * may be told before this returns.
+   * Confirms with a quorum that this replica is still the leader. `done` gets true if a quorum acknowledged a heartbeat
+   * sent after this call. It may be called synchronously.
    */
   confirm(done: (leads: boolean) => void): void
   /**
@@ -31,39 +31,41 @@ export interface WatchedReplica {
   propose(command: unknown, done: (error: Error | null) => void): void
 }
 
-/** The answer to commands that are committed, and shown. One of the two is called, once. */
+/**
+ * A held-back response to commands that are committed and applied. Exactly one of the two methods must be called, once.
+ */
 export interface HeldAnswer {
   release(): void
-  /** Whoever asked sends it again: what it asked for must be such that a second time does no harm. */
+  /** Fails the request. The client will retry it, so its commands must be idempotent. */
   giveUp(error: BrokerError): void
 }
 
-/** Hears of one replica what its group says, in that order, and before any later message is read. */
+/** Receives one replica's Raft events, in order and before any later message is processed. */
 export interface ReplicaWatcher {
-  /** Who leads may have changed, or the leader is established by now: see the group. */
+  /** The leader may have changed, or this leader has committed its first entry. The group has the current state. */
   ledBy(): void
-  /** The group handed the entry out as committed; no message that tells so has left. */
+  /** An entry was committed. No message with the new commit index has been sent yet. */
   committed?(entry: Entry): void
-  /** `child` is a range of its own from here on, and its replica here is watched. Before {@link applied}. */
+  /** `child` was split off, and its local replica is already being watched. Called before {@link applied}. */
   split?(child: RangeDescriptor): void
-  /** `right` is a part of this range from here on; its replica here was closed. Before {@link applied}. */
+  /** `right` was merged into this range, and its local replica was closed. Called before {@link applied}. */
   merged?(right: RangeDescriptor): void
-  /** All up to `index` is shown to the service's observer. */
+  /** The service's observer has been notified of all entries up to `index`. */
   applied(index: number): void
-  /** Says when the answer to the commands of entry `index` may go out. Absent = at once. */
+  /** Takes control of when the responses for entry `index` are sent. If omitted, they are sent immediately. */
   answers?(index: number, held: HeldAnswer): void
-  /** The replica is not served any more. */
+  /** The replica was closed. */
   closed(): void
 }
 
-/** Called for each replica of a service that is served from now on. */
+/** Creates the watcher for each replica of a service when that replica opens. */
 export type WatchReplicas = (replica: WatchedReplica) => ReplicaWatcher
 
 interface ServedReplica<Command> extends Pick<WatchedReplica, 'id' | 'group' | 'range'> {
   enqueue(batch: CommandBatch<Command>, answer: BatchAnswer<unknown>): BrokerError | null
 }
 
-/** `wake`: it has something to say to its group. */
+/** Wraps a replica for its watcher. `wake` schedules the replica in the store loop. */
 export function watched<Command>(replica: ServedReplica<Command>, wake: () => void): WatchedReplica {
   const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {

@@ -42,12 +42,12 @@ import type { ServiceContext } from './store-context.ts'
 
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
-/** Of what earlier tries have left behind; a marker names that many. */
+/** Maximum boundaries carried over from interrupted snapshot installs. An install marker can hold only a few. */
 const BOUNDARIES_KEPT_MAX = 3
 
 /**
- * The ranges of one service on this store, and the way in for clients in this process: a direct call, without
- * serialisation.
+ * The replicas of one service on this store. It also serves as the transport for clients in this process, which call it
+ * directly without serialization.
  */
 export class Service<Command, Response, Query, Answer, Effect>
   implements RangeTransport<Command, Response, Query, Answer>
@@ -55,9 +55,12 @@ export class Service<Command, Response, Query, Answer, Effect>
   readonly coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>
   readonly observer: RangeObserver<Effect>
   readonly #context: ServiceContext
-  readonly #hosts = new Map<string, RangeHost<Command, Response, Query, Answer, Effect>>()
-  readonly #newcomers = new Map<string, NewcomerHost>()
-  /** Since the start: their records may not have landed yet, and whoever comes back under such a number may vote twice. */
+  readonly #initialized = new Map<string, RangeHost<Command, Response, Query, Answer, Effect>>()
+  readonly #uninitialized = new Map<string, NewcomerHost>()
+  /**
+   * Tombstones created since startup, which may not be on disk yet. Recreating a replica under a removed id could let
+   * it vote twice.
+   */
   readonly #gone = new Map<string, Gone>()
 
   constructor(
@@ -75,21 +78,21 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   get hosts(): Iterable<RangeHost<Command, Response, Query, Answer, Effect>> {
-    return this.#hosts.values()
+    return this.#initialized.values()
   }
 
-  /** Newcomers too. */
+  /** Iterates over all replicas, including uninitialized ones. */
   *replicas(): Iterable<Hosted> {
-    yield* this.#hosts.values()
-    yield* this.#newcomers.values()
+    yield* this.#initialized.values()
+    yield* this.#uninitialized.values()
   }
 
   replica(range: string): Hosted | undefined {
-    return this.#hosts.get(range) ?? this.#newcomers.get(range)
+    return this.#initialized.get(range) ?? this.#uninitialized.get(range)
   }
 
   host(range: string): RangeHost<Command, Response, Query, Answer, Effect> | undefined {
-    return this.#hosts.get(range)
+    return this.#initialized.get(range)
   }
 
   wake(host: Hosted): void {
@@ -97,8 +100,8 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /**
-   * Opens the ranges that are on disk, or creates the first ones, cut at `splits`. What is to be written goes to `meta`
-   * and `raft`.
+   * Opens the stored ranges, or creates the initial ones, split at `splits`. Appends the necessary writes to `meta` and
+   * `raft`.
    */
   open({ splits, stores }: Beginning, meta: Write[], raft: Write[]): void {
     const { engine, storeId } = this.#context
@@ -111,7 +114,8 @@ export class Service<Command, Response, Query, Answer, Effect>
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeGone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
-      // It applied its own removal, and ended before it was taken away: no number below the next one is its own again.
+      // The replica applied its own removal but the process stopped before destroying it. Tombstone every id used so
+      // far.
       if (!isHere(each)) {
         this.#erase(each.descriptor, each.log, {
           replica: storedConfig(engine, each.descriptor).next - 1,
@@ -122,36 +126,40 @@ export class Service<Command, Response, Query, Answer, Effect>
     }
     for (const { descriptor, reason } of damaged) {
       const own = descriptor.replicas.find(({ store }) => store === storeId)
-      this.#giveUp(descriptor, own?.replica ?? 0, reason)
+      this.#dropUntrusted(descriptor, own?.replica ?? 0, reason)
     }
     for (const each of newcomers) {
-      if (lossy) this.#giveUp(each.descriptor, each.replica, LOSS)
-      else this.#openNewcomer(each)
+      if (lossy) this.#dropUntrusted(each.descriptor, each.replica, LOSS)
+      else this.#openUninitialized(each)
     }
-    for (const host of this.#hosts.values()) {
+    for (const host of this.#initialized.values()) {
       this.observer.opened(host.descriptor, host.range.reader)
       this.#context.wake(host)
     }
   }
 
-  /** A child's records in family `raft`, which go in the batch that splits off its keys. */
+  /** Returns the writes that start the Raft log of a split's child. They go in the same batch as the split. */
   beginChild({ descriptor, applied }: RangeChild): Write[] {
     return RangeLog.begin(this.#context.engine, descriptor.id, applied.index, FIRST_TERM).writes
   }
 
-  /** Hosts a child whose records have landed. `leads`: its parent's replica here did. */
+  /** Opens the child of a split once its records are written. */
   openChild(child: RangeChild, leads: boolean): RangeHost<Command, Response, Query, Answer, Effect> {
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
-    assert(log !== null, `The log of range "${id}" was begun with it`)
+    assert(log !== null, `The split must have created the log of range "${id}"`)
     const host = this.#openRange({ ...child, log }, child.streams)
-    // The others have the same state, and will have their say: it is only the one who asks first.
+    // The parent's leader campaigns first, to avoid an election timeout. It still needs the votes of the other
+    // replicas.
     if (leads) host.group.step({ type: 'campaign' })
     this.#context.opened(host)
     return host
   }
 
-  /** Sends a raft message to where its replica is; without a place it is lost, as any message may be. */
+  /**
+   * Sends a Raft message to the recipient's store. If that store is unknown the message is dropped, which Raft
+   * tolerates.
+   */
   send(host: RangeHost<Command, Response, Query, Answer, Effect>, message: Message): void {
     const store = host.group.storeOf(message.to)
     if (store === undefined) return
@@ -160,8 +168,8 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /**
-   * Who knows a range tells of it: this store may be one of its places, and not know it yet. The number of the replica that
-   * was here and is gone for ever, where the group believes it to be there still; else 0.
+   * Handles a descriptor sent by another store, and creates an uninitialized replica if the descriptor places one here.
+   * Returns the replica's id if it has been destroyed although the group still counts on it, and otherwise 0.
    */
   meet(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -169,7 +177,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // A newer replica of the same range here proves that the one before was removed.
+      // A higher replica id for this store proves that the existing replica was removed.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
@@ -177,26 +185,29 @@ export class Service<Command, Response, Query, Answer, Effect>
     if (gone !== null && gone.absorption !== null) return 0
     if (gone !== null && gone.replica >= own.replica) return own.replica
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
-    for (const each of absorbedBy(this.#hosts.values(), descriptor, [])) this.remove(each, proof)
+    for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLost(engine))) {
-      // Who votes had a state of it: it was here, and is among what was lost.
-      this.#giveUp(descriptor, own.replica, LOSS)
+      // A voter must have had state on this store, so that state is among the lost writes.
+      this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
     const { log } = RangeLog.begin(engine, descriptor.id, 0, 0)
-    this.#addNewcomer(descriptor, own.replica, log, null, false)
+    this.#addUninitialized(descriptor, own.replica, log, null, false)
     return 0
   }
 
-  /** What is known of a replica of `range` that was here and is gone for ever. */
+  /** Returns the tombstone of the range's destroyed local replica, if there is one. */
   gone(range: string): Gone | null {
     return this.#gone.get(range) ?? storedGone(this.#context.engine, range)
   }
 
-  /** The first ranges of a service that has none: what its founder does, once for all stores. */
+  /** Creates a service's initial ranges. Only the node that bootstraps the cluster does this, once. */
   begin(beginning: Beginning, meta: Write[], raft: Write[]): void {
-    assert(this.#hosts.size === 0 && this.#newcomers.size === 0, 'A service begins where nothing is')
+    assert(
+      this.#initialized.size === 0 && this.#uninitialized.size === 0,
+      'Cannot bootstrap a service that already has replicas',
+    )
     for (const each of beginRanges(this.#context.engine, this.coprocessor.service, beginning, meta, raft)) {
       const host = this.#openRange(each)
       this.observer.opened(host.descriptor, host.range.reader)
@@ -204,7 +215,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     }
   }
 
-  /** Takes this replica away for ever: it is no part of its group any more, or its range one of another one. */
+  /** Destroys a replica that was removed from its group, or whose range was merged into another. */
   remove(host: Hosted, absorption: Absorption | null = null): void {
     const { id } = host
     if (this.replica(id) !== host) return
@@ -212,106 +223,109 @@ export class Service<Command, Response, Query, Answer, Effect>
       host.leave()
       return this.wake(host)
     }
-    this.#takeDown(host, absorption === null ? 'was removed from its group' : 'is a part of another one')
+    this.#closeReplica(host, absorption === null ? 'was removed from its group' : 'was merged into another range')
     this.#erase({ ...this.#boundsOf(host), id }, host.group.log, { replica: host.group.replica, absorption })
   }
 
-  /** Another store says what became of the range of this replica. */
+  /** Handles a report from another store that `range` was merged into another range. */
   wasAbsorbed(range: string, proof: Absorption): void {
     const host = this.replica(range)
-    if (host === undefined || this.#arrives(proof.into)) return
-    if (!isNeeded(this.#hosts.values(), this.#boundsOf(host), proof, [host])) this.remove(host, proof)
+    if (host === undefined || this.#isInstalling(proof.into)) return
+    if (!isNeeded(this.#initialized.values(), this.#boundsOf(host), proof, [host])) this.remove(host, proof)
   }
 
   /**
-   * The replica that the left range `by` takes over with `merge`: it has applied all up to the entry that froze it. If not
-   * so far, `by` hears when it has. Null: there is none.
+   * Returns the local replica of the range that `by` is merging, once it has applied its `freeze` entry. Until then,
+   * returns 'waits' and wakes `by` on each step. Returns null if there is no such replica.
    */
   rightOf(by: Hosted, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
-    const host = this.#hosts.get(right.id)
-    if (host === undefined) return this.replica(right.id) === undefined && !this.#arrives(right.id) ? null : 'waits'
+    const host = this.#initialized.get(right.id)
+    if (host === undefined)
+      return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = host.range.merge.frozen?.index === index
     if (isFrozen && host.settled && host.range.settled) return host.range
-    // All of it is on this disk. Each step of it is heard of, so it is woken but once.
+    // The log up to the freeze is on this disk. Wake the right replica only once: each of its steps wakes `by`, so they
+    // would loop.
     host.group.learnCommitted(index, term)
     if (host.awaitedBy !== by) this.wake(host)
     host.awaitedBy = by
     return 'waits'
   }
 
-  /** The replica's range became a part of `by` here: its keys stay. */
+  /** Removes a replica whose range was merged into the local range `by`. Its data stays. */
   absorb(range: string, by: RangeDescriptor): void {
-    const host = this.#hosts.get(range)!
-    this.#takeDown(host, `is a part of range "${by.id}" now`, false)
+    const host = this.#initialized.get(range)!
+    this.#closeReplica(host, `was merged into range "${by.id}"`, false)
     const gone = { replica: host.group.replica, absorption: { into: by.id, version: by.epoch.version } }
     this.#gone.set(range, gone)
     const record = encodeGone(gone.replica, gone.absorption)
     this.#context.writeLast(forgetting(host.service, range, host.group.log, record))
   }
 
-  /** Its part in a merge has changed, or it leads. */
+  /** Notifies the merge loop that the replica's merge state changed or that it became leader. */
   merging(host: RangeHost<Command, Response, Query, Answer, Effect>): void {
     this.#context.merging(host as never)
   }
 
-  /** Forgets all replicas, as if they had never been: what was founded here is given up. */
+  /** Deletes all replicas without leaving tombstones, to abandon a cluster that this node bootstrapped. */
   reset(): void {
     for (const host of [...this.replicas()]) {
-      this.#takeDown(host, 'was founded in a cluster that is no more')
+      this.#closeReplica(host, 'belonged to an abandoned cluster')
       this.#erase({ ...this.#boundsOf(host), id: host.id }, host.group.log, null)
     }
   }
 
-  /** Takes a replica down for the state that is offered. */
+  /** Decides whether to accept a snapshot offer. If so, closes the replica and returns the receiver. */
   admit(offer: SnapshotOffer): Admission | 'needless' | { refused: string } {
     const { descriptor, snapshot, to, term } = offer
     const host = this.replica(descriptor.id)
-    if (host === undefined || host.group.replica !== to) return { refused: 'there is no such replica' }
+    if (host === undefined || host.group.replica !== to) return { refused: 'the target replica does not exist' }
     if (!descriptor.replicas.some(({ replica, store }) => replica === to && store === this.#context.storeId)) {
-      return { refused: 'the state knows nothing of this replica' }
+      return { refused: 'the snapshot predates the target replica' }
     }
     if (!host.group.wants(snapshot, term)) {
-      // Who was emptied for a later state needs one, but not this.
-      return host instanceof NewcomerHost ? { refused: 'it is too old' } : 'needless'
+      // A replica that was cleared for a newer snapshot still needs one, but cannot use this one.
+      return host instanceof NewcomerHost ? { refused: 'the snapshot is too old' } : 'needless'
     }
-    if (host instanceof RangeHost && !host.settled) return { refused: 'what it has applied is on its way to the disk' }
-    // What the state holds of others is in it: their replicas are needed no more.
-    if (isOutgrown(descriptor, this.#newcomers.values())) return { refused: 'it is from before a split' }
-    const absorbed = absorbedBy(this.#hosts.values(), descriptor, [host])
+    if (host instanceof RangeHost && !host.settled) return { refused: 'the replica is still writing applied entries' }
+    // The snapshot includes the data of ranges that were merged into this one, so their local replicas are obsolete.
+    if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
+    const absorbed = absorbedBy(this.#initialized.values(), descriptor, [host])
     if (this.#covering(descriptor, [host, ...absorbed]).length > 0) {
-      return { refused: 'another replica holds some of its keys' }
+      return { refused: 'the snapshot overlaps another replica' }
     }
-    if (!absorbed.every(({ settled }) => settled)) return { refused: 'what another one has applied is on its way' }
-    this.#takeDown(host, 'is being replaced by a snapshot')
+    if (!absorbed.every(({ settled }) => settled))
+      return { refused: 'an overlapping replica is still writing applied entries' }
+    this.#closeReplica(host, 'is being replaced by a snapshot')
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
     for (const each of absorbed) this.remove(each, proof)
     const { log } = host.group
-    const boundaries = this.#emptied(host, descriptor)
+    const boundaries = this.#spansToClear(host, descriptor)
     const receiver = receiverOf(offer, log, boundaries, this.#context.monotonic())
     return {
       receiver,
       ended: (outcome) => {
-        if (outcome === 'emptied') this.#addNewcomer(descriptor, to, log, snapshot, true)
+        if (outcome === 'emptied') this.#addUninitialized(descriptor, to, log, snapshot, true)
         else this.#reopen(descriptor.id)
       },
     }
   }
 
   close(): void {
-    for (const host of this.#hosts.values()) this.observer.closed(host.descriptor)
+    for (const host of this.#initialized.values()) this.observer.closed(host.descriptor)
   }
 
   /** At that key, or near it: where the service may be cut. */
   split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {
     const key = cutFor(this.coprocessor, near) ?? FIRST_KEY
-    const host = [...this.#hosts.values()].find((each) => within(key, each.descriptor))
-    if (host === undefined) return answer(this.#notFound('that holds the key'))
+    const host = [...this.#initialized.values()].find((each) => within(key, each.descriptor))
+    if (host === undefined) return answer(this.#notFound('that contains the key'))
     host.enqueueSplit(key, child, answer)
     this.#context.wake(host)
   }
 
   propose(_store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
-    const host = this.#hosts.get(batch.range)
+    const host = this.#initialized.get(batch.range)
     const error =
       this.#context.refusal() ??
       lackOfSpace(this.#context.pressure(), this.coprocessor, batch.commands) ??
@@ -326,7 +340,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   landscape(): readonly RangeDescriptor[] {
-    return [...this.#hosts.values()].map((host) => host.descriptor)
+    return [...this.#initialized.values()].map((host) => host.descriptor)
   }
 
   schedule(flush: () => void): void {
@@ -334,7 +348,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   #query(request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
-    const host = this.#hosts.get(request.range)
+    const host = this.#initialized.get(request.range)
     const refusal =
       this.#context.refusal() ?? (host === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
     if (refusal !== null) return answer(refusal, null)
@@ -350,7 +364,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   ): void {
     const { range, traffic } = host
     const error = range.checkQuery(request.epochVersion, request.key, request.linearizable)
-    // A halted range still shows what it had applied to those who ask for no more.
+    // A halted range still serves non-linearizable reads from its applied state.
     if (error !== null && (error.code !== 'RANGE_HALTED' || request.linearizable)) return answer(error, null)
     traffic.queries++
     let found: Answer
@@ -365,7 +379,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   #openRange({ descriptor, applied, log }: StoredRange, streams?: RangeChild['streams']) {
     const { engine, codec, streamLimits, limits, storeId, random, raftLimits } = this.#context
     const { id, service } = descriptor
-    assert(!this.#hosts.has(id), `Range "${id}" is here once`)
+    assert(!this.#initialized.has(id), `Range "${id}" is already open`)
     const landed = engineReader(engine, service)
     const range = new Range(
       {
@@ -376,14 +390,14 @@ export class Service<Command, Response, Query, Answer, Effect>
     )
     if (streams === undefined) loadStreams(engine, range)
     const own = descriptor.replicas.find(({ store }) => store === storeId)
-    assert(own !== undefined, `Store "${storeId}" is a replica of range "${id}", which is in its folder`)
+    assert(own !== undefined, `Range "${id}" is in the data directory, but has no replica on store "${storeId}"`)
     const { config, next } = storedConfig(engine, descriptor)
     const group = new Group({
       ...{ replica: own.replica, replicas: descriptor.replicas, log, config, nextReplica: next },
       ...{ applied: applied.index, random, limits: raftLimits },
     })
     const host = new RangeHost(this, range, group, limits)
-    this.#hosts.set(id, host)
+    this.#initialized.set(id, host)
     group.watcher = this.#context.watch?.(watched(host, () => this.wake(host))) ?? null
     return host
   }
@@ -394,7 +408,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     this.#context.opened(host)
   }
 
-  #addNewcomer(
+  #addUninitialized(
     descriptor: RangeDescriptor,
     replica: ReplicaId,
     log: RangeLog,
@@ -411,24 +425,26 @@ export class Service<Command, Response, Query, Answer, Effect>
       if (store !== undefined) this.#context.send(store, { type: 'raft', range: descriptor.id, message })
     }
     const host = new NewcomerHost({ descriptor, group, emptiedFor, send, wake: (each) => this.wake(each) }, known)
-    this.#newcomers.set(descriptor.id, host)
+    this.#uninitialized.set(descriptor.id, host)
     this.#context.opened(host)
   }
 
-  /** What it promised to the others may be lost, so it must not vote: it goes, and they make another one here. */
-  #giveUp(descriptor: RangeDescriptor, replica: ReplicaId, reason: string): void {
-    const message = `Range "${descriptor.id}": the replica here is given up, ${reason}; it is made anew from the others`
+  /**
+   * Destroys a replica that may have lost votes or acknowledged entries, and so must not vote. The leader replaces it.
+   */
+  #dropUntrusted(descriptor: RangeDescriptor, replica: ReplicaId, reason: string): void {
+    const message = 'Replica dropped: it will be rebuilt from the other replicas'
     this.#context.log.error({ range: descriptor.id, reason }, message)
     const { log } = RangeLog.begin(this.#context.engine, descriptor.id, 0, 0)
     this.#erase(descriptor, log, { replica, absorption: null })
   }
 
-  /** Nothing of the replica is left, but that its number is gone. */
+  /** Deletes a replica's data, metadata and log, leaving the tombstone `gone` (none if null). */
   #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: Gone | null): void {
     if (gone !== null) this.#gone.set(id, gone)
     const writes: FamilyWrite[] = []
     const bounds = { start: from, end: to }
-    // Another replica may hold some of its keys by now: a child of a split, or who came after a merge.
+    // Spare the keys that another replica now owns after a split or merge.
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
       writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
     }
@@ -436,22 +452,25 @@ export class Service<Command, Response, Query, Answer, Effect>
     this.#context.writeLast([...writes, ...forgetting(this.coprocessor.service, id, log, record)])
   }
 
-  /** Nobody hears of this replica any more. */
-  #takeDown(host: Hosted, why: string, tells = true): void {
+  /** Closes a replica: cancels its snapshots, fails its pending requests and stops routing to it. */
+  #closeReplica(host: Hosted, why: string, notifyObserver = true): void {
     this.#context.cancelSnapshots(host, `the replica ${why}`)
     host.abort(new BrokerError('REPLICA_GONE', `The replica of range "${host.id}" on this store ${why}`))
-    const wasOpen = this.#hosts.delete(host.id)
-    if (wasOpen && tells && host instanceof RangeHost) this.observer.closed(host.descriptor)
-    this.#newcomers.delete(host.id)
+    const wasOpen = this.#initialized.delete(host.id)
+    if (wasOpen && notifyObserver && host instanceof RangeHost) this.observer.closed(host.descriptor)
+    this.#uninitialized.delete(host.id)
   }
 
-  #arrives(range: string): boolean {
+  #isInstalling(range: string): boolean {
     for (const { id } of this.#context.arriving()) if (id === range) return true
     return false
   }
 
-  /** What is to be emptied before a state comes: what the replica had, or what an earlier try has left behind. */
-  #emptied(host: Hosted, descriptor: RangeDescriptor): Bounds[] {
+  /**
+   * Returns the key spans to clear before a snapshot install: the replica's own, or those left by an interrupted
+   * install.
+   */
+  #spansToClear(host: Hosted, descriptor: RangeDescriptor): Bounds[] {
     if (host instanceof RangeHost) return [this.#boundsOf(host)]
     const marker = findMarker(this.#context.engine, descriptor.service, descriptor.id)
     const covering = this.#covering(FULL, [host])
@@ -463,10 +482,13 @@ export class Service<Command, Response, Query, Answer, Effect>
     return { start, end }
   }
 
-  /** What other replicas here hold of these keys, or are being given. */
+  /**
+   * Returns the boundaries of local replicas and incoming snapshots that overlap `bounds`, ignoring the replicas in
+   * `but`.
+   */
   #covering(bounds: Bounds, but: readonly Hosted[] = []): Bounds[] {
     const covering: Bounds[] = []
-    for (const host of this.#hosts.values()) {
+    for (const host of this.#initialized.values()) {
       if (!but.includes(host)) for (const each of host.boundaries) if (overlaps(each, bounds)) covering.push(each)
     }
     for (const arriving of this.#context.arriving()) {
@@ -475,21 +497,21 @@ export class Service<Command, Response, Query, Answer, Effect>
     return covering
   }
 
-  #openNewcomer({ replica, emptiedFor, descriptor }: NewcomerRecord): void {
+  #openUninitialized({ replica, emptiedFor, descriptor }: NewcomerRecord): void {
     const { engine } = this.#context
     const { id, service } = descriptor
     const marker = findMarker(engine, service, id)
-    // An installation that was not ended: what it had begun is taken away again, and its own record kept.
+    // A snapshot install was interrupted. Delete the partial data, but keep the uninitialized replica's record.
     if (marker !== null) {
       const own = marker.boundaries.flatMap((each) => subtract(each, this.#covering(FULL)))
       this.#context.writeLast([...emptyRange(descriptor, marker, own), newcomerRecord(descriptor, replica, emptiedFor)])
     }
     const log = RangeLog.open(engine, id)
-    assert(log !== null, `The newcomer of range "${id}" has a log`)
-    this.#addNewcomer(descriptor, replica, log, emptiedFor, true)
+    assert(log !== null, `The uninitialized replica of range "${id}" has no log`)
+    this.#addUninitialized(descriptor, replica, log, emptiedFor, true)
   }
 
-  /** `key`: it may be another range's by now. */
+  /** Builds a RANGE_NOT_FOUND error, with the local range that now contains `key` as a hint. */
   #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
     const descriptors = this.landscape().filter((each) => within(key, each))
     const hint = descriptors.length === 0 ? null : { descriptors }

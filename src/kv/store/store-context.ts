@@ -13,7 +13,7 @@ import type { Hosted } from './replica/replica-handle.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 import type { Packet } from './transport/packet.ts'
 
-/** What a service's ranges need of their store. */
+/** What the store provides to a service's replicas. */
 export interface ServiceContext {
   engine: Engine
   storeId: string
@@ -22,7 +22,10 @@ export interface ServiceContext {
   raftLimits: Partial<RaftLimits>
   codec: AnswerCodec | null
   log: Logger
-  /** The disk has lost writes that were acknowledged: only who is alone may go on with what is left. */
+  /**
+   * Whether the disk has lost acknowledged writes. If so, only ranges without other voters may keep their remaining
+   * data.
+   */
   lossy: boolean
   decodeAlways: boolean
   random: Random
@@ -30,24 +33,24 @@ export interface ServiceContext {
   /** Monotonic ms. */
   monotonic(): number
   send(store: string, packet: Packet): void
-  /** The leader at `host` wants a replica to have its state. */
+  /** Queues a snapshot from the local leader to replica `to`. */
   requestSnapshot(host: RangeHost<never, never, never, never, never>, to: ReplicaId, store: string): void
   cancelSnapshots(host: Hosted, reason: string): void
-  /** Keys of ranges that are being installed on this store. */
+  /** Returns the descriptors of the snapshots being installed on this store. */
   arriving(): Iterable<RangeDescriptor>
-  /** For the next batch, after everything else. */
+  /** Adds writes to the end of the next batch. */
   writeLast(writes: readonly FamilyWrite[]): void
-  /** Hears of each replica that is served. */
+  /** Attaches a watcher to each replica when it opens. */
   watch: WatchReplicas | undefined
-  /** The range may have a merge to bring to its end. */
+  /** Reports that the range may have a merge to complete. */
   merging(host: MergingHost): void
-  /** This range has something to do. */
+  /** Schedules the replica in the store loop. */
   wake(host: Hosted): void
-  /** This replica is here now: it was not, or was being given a state. */
+  /** Reports that a replica was created, or reopened after a snapshot install. */
   opened(host: Hosted): void
   schedule(callback: () => void): void
-  /** Why this store takes nothing any more; null while it does. */
+  /** Returns the error for all requests once the store is closing or has failed; otherwise null. */
   refusal(): BrokerError | null
-  /** Why it takes nothing that needs space. */
+  /** Returns the error for commands that need space while the disk is almost full or overloaded; otherwise null. */
   pressure(): BrokerError | null
 }

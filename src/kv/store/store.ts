@@ -32,15 +32,16 @@ export type { ServeOptions, StoreOptions } from './options.ts'
 type AnyService = Service<never, unknown, never, unknown, unknown>
 
 /**
- * The ranges of one node, all services: one loop.
+ * Runs all replicas of one node, for all services, in a single loop.
  *
- * A turn takes what is queued for every range, and what consensus brings, and gathers everything that is to be written in
- * ONE batch with ONE sync. When that is durable and readable, what waits for it goes on: answers to other stores, entries
- * that are committed by it, then observers, then those who asked. While a batch is under way the next one gathers, so that
- * a slow disk makes larger batches.
+ * Each iteration takes every range's queued commands and Raft output, and collects their writes into one batch with one
+ * sync. When the batch is durable, the store sends the Raft responses that depend on it, applies newly committed
+ * entries, notifies observers and then responds to clients. The next batch is collected while one is in flight, so a
+ * slower disk gets larger batches.
  *
- * A sole voter's effects go in the batch of their entry; where nobody follows, without it. In a group an entry is written
- * first; its effects, once it is committed, are seen at once and go with a later batch, and after a crash come from the log.
+ * A single voter writes an entry's results in the same batch as the entry, and omits the entry if it has no learners.
+ * With several voters the entry is written first. Once it commits, its results are visible immediately and are written
+ * with a later batch; after a crash they are replayed from the log.
  */
 export class Store implements MetricSource {
   readonly #options: StoreOptions
@@ -53,11 +54,11 @@ export class Store implements MetricSource {
   #calls: (() => void)[] = []
   #ready = new Set<Hosted>()
   readonly #batches: Batches
-  readonly #others: Correspondence
+  readonly #router: Correspondence
   readonly #snapshots: Snapshots
   readonly #merges: MergeLoop
   #stopPump: (() => void) | null = null
-  readonly #time: GroupTime
+  readonly #ticker: GroupTime
   #scheduled = false
   #state: 'open' | 'closing' | 'closed' | 'failed' = 'open'
   #failure: BrokerError | null = null
@@ -74,7 +75,7 @@ export class Store implements MetricSource {
     this.#batches = new Batches({
       ...{ engine: options.engine, clock: options.clock },
       wake: () => this.#schedule(),
-      landed: (landings) => this.#landed(landings),
+      landed: (landings) => this.#onBatchWritten(landings),
       failed: (error) => this.#fail(error),
     })
     this.#due = new DueTimer(options.clock, () => {
@@ -87,46 +88,46 @@ export class Store implements MetricSource {
       log: options.log,
       now: () => options.clock.monotonic(),
       send: (store, service, toSender, message) =>
-        this.#others.send(store, { type: 'snapshot', service, toSender, message }),
-      admit: (offer) => this.#services.get(offer.descriptor.service)?.admit(offer) ?? { refused: 'no such service' },
+        this.#router.send(store, { type: 'snapshot', service, toSender, message }),
+      admit: (offer) => this.#services.get(offer.descriptor.service)?.admit(offer) ?? { refused: 'unknown service' },
       wake: (host) => (host === null ? this.#schedule() : this.#wake(host)),
       bytesPerSecond: options.snapshotBytesPerSecond,
     })
     const replace = (range: string, store: string) => void this.change(range, [{ store, role: 'none' }]).catch(() => {})
-    this.#others = new Correspondence({
+    this.#router = new Correspondence({
       snapshots: this.#snapshots,
       send: options.send ?? (() => {}),
       replica: (range) => this.#serviceOf(range)?.replica(range),
-      informed: (range) => this.#hostOf(range),
+      informed: (range) => this.#replicaOf(range),
       wake: (host) => this.#wake(host),
       meet: (descriptor) => this.#services.get(descriptor.service)?.meet(descriptor) ?? 0,
       remove: (host) => this.#services.get(host.service)?.remove(host),
-      absorption: (range) => this.#goneOf(range)?.absorption ?? null,
+      absorption: (range) => this.#tombstoneOf(range)?.absorption ?? null,
       absorbed: (range, proof) => this.#serviceOf(range)?.wasAbsorbed(range, proof),
       merge: (from, packet) => this.#merges.take(from, packet),
-      erased: (range) => this.#goneOf(range)?.replica ?? 0,
+      erased: (range) => this.#tombstoneOf(range)?.replica ?? 0,
       replace,
     })
     this.#merges = new MergeLoop({
-      ...{ storeId: options.storeId, clock: options.clock, host: (range) => this.#hostOf(range) },
-      send: (store, packet) => this.#others.send(store, packet),
+      ...{ storeId: options.storeId, clock: options.clock, host: (range) => this.#replicaOf(range) },
+      send: (store, packet) => this.#router.send(store, packet),
       stores: options.stores ?? (() => []),
-      isAbsorbed: (range) => (this.#goneOf(range)?.absorption ?? null) !== null,
+      isAbsorbed: (range) => (this.#tombstoneOf(range)?.absorption ?? null) !== null,
       schedule: () => this.#schedule(),
     })
-    this.#time = new GroupTime({
+    this.#ticker = new GroupTime({
       ...{ clock: options.clock, storeId: options.storeId, wake: (host) => this.#wake(host) },
       replicas: () => this.#each((service) => service.replicas()),
       hosts: () => this.#each((service) => service.hosts),
-      send: (store, packet) => this.#others.send(store, packet),
+      send: (store, packet) => this.#router.send(store, packet),
       transfer: (range, store) => void this.transfer(range, store).catch(() => {}),
       replace,
-      flush: () => this.#others.flush(),
+      flush: () => this.#router.flush(),
     })
     this.#space = new SpaceWatch(options)
   }
 
-  /** Opens the ranges of a service, or creates them, and gives a client for this process. */
+  /** Opens or creates the ranges of a service, and returns an in-process client. */
   serve<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
@@ -136,7 +137,7 @@ export class Store implements MetricSource {
     return this.client(coprocessor, this.open(coprocessor, observer, { splits, watch }), options)
   }
 
-  /** A client of a service whose ranges are reached by `transport`, wherever they are. */
+  /** Creates a client that reaches a service's ranges, local or remote, through `transport`. */
   client<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     transport: RangeTransport<Command, Response, Query, Answer>,
@@ -147,7 +148,7 @@ export class Store implements MetricSource {
     return client
   }
 
-  /** As {@link serve}, for clients that bring their own way here. */
+  /** Like {@link serve}, but returns the local transport instead of a client. */
   open<Command, Response, Query, Answer, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, Answer, Effect>,
     observer: RangeObserver<Effect>,
@@ -162,7 +163,7 @@ export class Store implements MetricSource {
       raftLimits: this.#options.raftLimits ?? {},
       random: this.#options.random,
       monotonic: () => this.#clock.monotonic(),
-      send: (store, packet) => this.#others.send(store, packet),
+      send: (store, packet) => this.#router.send(store, packet),
       requestSnapshot: (host, to, store) => this.#snapshots.request(host, to, store),
       cancelSnapshots: (host, reason) => this.#snapshots.cancel(host, reason),
       arriving: () => this.#snapshots.arriving(),
@@ -173,7 +174,7 @@ export class Store implements MetricSource {
       decodeAlways: this.#options.decodeAlways ?? false,
       now: () => this.#clock.now(),
       ...{ watch, merging: (host) => this.#merges.watch(host), wake: (host) => this.#wake(host) },
-      opened: (host) => this.#others.opened(host),
+      opened: (host) => this.#router.opened(host),
       schedule: (callback) => this.#call(callback),
       refusal: () => this.#refusal(),
       pressure: () => this.#space.refusal,
@@ -185,22 +186,22 @@ export class Store implements MetricSource {
     return service
   }
 
-  /** Creates the first ranges of an opened service that has none here. Nobody else may ever do that. */
+  /** Creates the initial ranges of an open service that has none. Only one node in a cluster may ever do this. */
   begin(service: ServiceName, beginning: Partial<Beginning> = {}): void {
     const found = this.#services.get(service)
-    assert(found !== undefined, `Service "${service}" is open`)
+    assert(found !== undefined, `Service "${service}" is not open`)
     const { meta, raft } = this.#batches.gathered
     found.begin({ splits: [], stores: [this.#options.storeId], ...beginning }, meta, raft)
     this.#schedule()
   }
 
-  /** Forgets all ranges, of all services. Resolves when nothing of them is left on disk. */
+  /** Deletes all ranges of all services. Resolves when the deletion is on disk. */
   reset(): Promise<void> {
     for (const service of this.#services.values()) service.reset()
     return this.flushed()
   }
 
-  /** Resolves when all that was begun until now is on disk. */
+  /** Resolves when all writes collected so far are on disk. */
   flushed(): Promise<void> {
     return new Promise((resolve) => {
       this.#batches.gathered.landings.push(resolve)
@@ -209,7 +210,7 @@ export class Store implements MetricSource {
     })
   }
 
-  /** Cuts the range that holds `key`: the part from `key` on becomes a range of its own, without moving data. */
+  /** Splits the range that contains `key`. The keys from `key` onwards become a new range. No data moves. */
   split(service: ServiceName, key: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
       const child = `${service}-${randomName(this.#options.random, 8)}`
@@ -221,14 +222,15 @@ export class Store implements MetricSource {
   }
 
   /**
-   * Makes the right neighbour a part of the range `left`, which this store must lead; the same stores must hold both. No
-   * data moves. Settled when that is applied, or given up: CONFLICT says why. The next leader brings it to its end.
+   * Merges the range `right` into its neighbour `left`, which this store must lead. Both must be on the same stores,
+   * and no data moves. Resolves when the merge is applied, and rejects with CONFLICT if it is cancelled. If the
+   * leadership changes, the next leader completes or cancels it.
    */
   merge(left: string, right: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const error = this.#refusal()
-      const host = this.#hostOf(left)
-      const neighbour = this.#hostOf(right)
+      const host = this.#replicaOf(left)
+      const neighbour = this.#replicaOf(right)
       if (error !== null) reject(error)
       else if (host === undefined || neighbour === undefined) reject(this.#unknown(host === undefined ? left : right))
       else host.merger.begin(neighbour.range.latest, (failure) => (failure === null ? resolve() : reject(failure)))
@@ -249,7 +251,7 @@ export class Store implements MetricSource {
     )
   }
 
-  /** What keeps ranges from serving. */
+  /** Returns the problems that currently prevent ranges from serving requests. */
   health(): HealthReason[] {
     const hosts = this.#each((service) => service.hosts)
     return healthOf(this.#space.lack, this.#failure, hosts)
@@ -259,7 +261,7 @@ export class Store implements MetricSource {
     collectStore(sink, this.#engine, this.ranges(), this.#snapshots.counts, this.#batches)
   }
 
-  /** Takes nothing more, ends what is queued, then closes clients and observers. The engine stays open. */
+  /** Rejects new requests, finishes queued work, then closes clients and observers. The engine stays open. */
   async close(): Promise<void> {
     if (this.#state === 'closed') return
     if (this.#state === 'open') this.#state = 'closing'
@@ -271,7 +273,7 @@ export class Store implements MetricSource {
     this.#services.clear()
   }
 
-  /** Ends this store as a crash would: nobody hears of it again. For simulations. */
+  /** Stops the store as a crash would, without completing any request. For simulations. */
   abandon(): void {
     this.#state = 'closed'
     this.#stopTimers()
@@ -279,16 +281,16 @@ export class Store implements MetricSource {
     this.#ready.clear()
   }
 
-  /** Takes packets of another store. What concerns no range here is lost. */
+  /** Handles packets from another store. */
   receive(from: string, packets: readonly Packet[]): void {
     if (this.#state === 'closed' || this.#state === 'failed') return
-    for (const packet of packets) this.#others.take(from, packet)
+    for (const packet of packets) this.#router.take(from, packet)
     this.#schedule()
   }
 
   /**
-   * A hint: another store may be dead, as its connection broke or gossip suspects it. Ranges that it leads look for
-   * another leader soon, unless it is heard again.
+   * Hints that another store may be dead, because its connection broke or gossip suspects it. Ranges that it leads
+   * start an election early, unless a message from it arrives first.
    */
   suspect(store: string): void {
     if (this.#state !== 'open') return
@@ -298,13 +300,13 @@ export class Store implements MetricSource {
   }
 
   /**
-   * Changes who the replicas of a range are, which this store must lead. New voters must be learners that have caught
-   * up: else CONFLICT. Settled when the change is committed; where it took more than one voter, the group leaves the
-   * configuration between by itself.
+   * Changes the replica set of a range that this store leads. A new voter must be a learner that has caught up;
+   * otherwise the call rejects with CONFLICT. Resolves when the change is committed. A change of several voters uses a
+   * joint configuration, which the group leaves automatically.
    */
   change(range: string, changes: readonly ReplicaChange[]): Promise<void> {
     return new Promise((resolve, reject) => {
-      const host = this.#hostOf(range)
+      const host = this.#replicaOf(range)
       if (host === undefined) return reject(this.#unknown(range))
       const { members, places } = memberChanges(host.range.latest, host.group, changes)
       host.change({ members, leave: 'auto' }, places, (error) => (error === null ? resolve() : reject(error)))
@@ -312,10 +314,10 @@ export class Store implements MetricSource {
     })
   }
 
-  /** Hands the leadership of a range to its voter on another store; CONFLICT where that one does not take over in time. */
+  /** Transfers a range's leadership to its voter on `store`. Rejects with CONFLICT if the transfer times out. */
   transfer(range: string, store: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      const host = this.#hostOf(range)
+      const host = this.#replicaOf(range)
       const to = host?.descriptor.replicas.find((replica) => replica.store === store)
       if (host === undefined || to === undefined) return reject(this.#unknown(range))
       host.transfer(to.replica, (error) => (error === null ? resolve() : reject(error)))
@@ -342,12 +344,12 @@ export class Store implements MetricSource {
   #schedule(): void {
     if (this.#scheduled) return
     this.#scheduled = true
-    this.#defer(this.#turn)
+    this.#defer(this.#iterate)
   }
 
-  readonly #turn = (): void => {
+  readonly #iterate = (): void => {
     this.#scheduled = false
-    // Calls may wait for a batch under way no longer than for the turn: reads and flushes need no disk.
+    // Run callbacks even while a batch is in flight: reads and client flushes do not need the disk.
     const calls = this.#calls
     this.#calls = []
     for (const callback of calls) callback()
@@ -358,15 +360,15 @@ export class Store implements MetricSource {
     this.#advance(nowMs, true)
     if (this.#snapshots.busy) this.#pump()
     this.#batches.turned(ends)
-    this.#afterTurn()
+    this.#afterIteration()
   }
 
-  /** Lets every range go on that has something to do; `proposes`: what was asked for begins too. */
+  /** Advances every replica that has work. If `proposes` is set, queued commands are proposed too. */
   #advance(nowMs: number, proposes: boolean): void {
     const ready = this.#ready
     this.#ready = new Set()
     for (const host of ready) {
-      // What waits for the disk alone gathers until the disk is free.
+      // A single replica waits only for the disk, so let its commands accumulate until the batch in flight completes.
       if (proposes && this.#batches.writing && host.group.alone && !host.ample) this.#ready.add(host)
       else this.#advanceRange(host, nowMs, proposes)
     }
@@ -377,7 +379,7 @@ export class Store implements MetricSource {
       for (const show of shows) show.observe()
       for (const show of shows) show.answer()
     }
-    this.#others.flush()
+    this.#router.flush()
   }
 
   #advanceRange(host: Hosted, nowMs: number, proposes: boolean): void {
@@ -391,37 +393,38 @@ export class Store implements MetricSource {
     if (data.length > from) gathered.families.push({ family: host.service, until: data.length, from })
     if (host.waits) this.#ready.add(host)
     if (host.halted !== null && !wasHalted) {
-      this.#options.log.error({ range: host.id, reason: host.halted }, 'A range is halted')
+      this.#options.log.error({ range: host.id, reason: host.halted }, 'Range halted')
     }
-    if (this.#state !== 'closed') this.#time.start(host)
+    if (this.#state !== 'closed') this.#ticker.start(host)
   }
 
   #pump(): void {
     if (!this.#batches.writing) this.#snapshots.begin()
     this.#snapshots.pump(this.#batches.gathered)
-    this.#others.flush()
+    this.#router.flush()
     this.#stopPump?.()
     const waitMs = this.#snapshots.waitMs()
     this.#stopPump = waitMs === null ? null : this.#clock.after(waitMs, () => this.#schedule())
   }
 
-  #landed(landings: readonly (() => void)[]): void {
+  #onBatchWritten(landings: readonly (() => void)[]): void {
     if (this.#state === 'closed') return
     for (const landing of landings) landing()
     this.#batches.follow()
-    // At once: who waits for this batch shall not wait for the next turn too. What is new may gather until then.
+    // Advance now, so that requests waiting for this batch do not also wait for the next iteration. New commands keep
+    // accumulating.
     this.#advance(this.#clock.now(), false)
-    this.#afterTurn()
+    this.#afterIteration()
   }
 
-  #afterTurn(): void {
+  #afterIteration(): void {
     if (!this.#batches.writing && !this.#dueFired) this.#setDueTimer()
-    if (this.#calls.length > 0 || this.#isAmple()) this.#schedule()
+    if (this.#calls.length > 0 || this.#hasFullBatch()) this.#schedule()
     else this.#batches.plan(this.#ready.size > 0 || this.#dueFired)
     if (!this.#busy()) for (const resolve of this.#idle.splice(0)) resolve()
   }
 
-  #isAmple(): boolean {
+  #hasFullBatch(): boolean {
     for (const host of this.#ready) if (host.ample && host.group.alone) return true
     return false
   }
@@ -429,9 +432,9 @@ export class Store implements MetricSource {
   #fail(error: Error): void {
     if (this.#state === 'closed') return
     this.#state = 'failed'
-    const message = `Store "${this.#options.storeId}" stopped: a write failed (${error.message}); restart it with a working disk`
+    const message = `Store "${this.#options.storeId}" stopped after a failed write (${error.message}); fix the disk and restart the node`
     this.#failure = new BrokerError('STORAGE_FAILED', message, { cause: error })
-    this.#options.log.error({ err: error }, 'A write failed: the store stops')
+    this.#options.log.error({ err: error }, 'Disk write failed: stopping the store')
     this.#stopTimers()
     for (const service of this.#services.values()) for (const host of service.replicas()) host.abort(this.#failure)
     for (const resolve of this.#idle.splice(0)) resolve()
@@ -474,11 +477,11 @@ export class Store implements MetricSource {
     return this.#first((service) => (service.replica(range) === undefined ? undefined : service))
   }
 
-  #hostOf(range: string) {
+  #replicaOf(range: string) {
     return this.#first((service) => service.host(range))
   }
 
-  #goneOf(range: string): Gone | undefined {
+  #tombstoneOf(range: string): Gone | undefined {
     return this.#first((service) => service.gone(range) ?? undefined)
   }
 
@@ -491,7 +494,7 @@ export class Store implements MetricSource {
   }
 
   #stopTimers(): void {
-    this.#time.stop()
+    this.#ticker.stop()
     this.#due.stop()
     this.#batches.stop()
     this.#space.stop()

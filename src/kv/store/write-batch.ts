@@ -1,27 +1,27 @@
 import type { Batch, Family, Write } from '../engine/engine.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
 
-/** Of a batch that nobody waits for. */
+/** A batch with this many data writes is no longer deferred, even if no request waits for it. */
 const LAZY_WRITES_MAX = 4_096
 
-/** What a turn gathers for the next batch, and what follows it. */
+/** The writes collected for the next engine batch, and the callbacks that depend on it. */
 export interface Gathered {
   raft: Write[]
   meta: Write[]
   data: Write[]
-  /** Whose data it is. */
+  /** The column family of each slice of `data`. */
   families: { family: Family; from: number; until: number }[]
-  /** After all others: what comes and goes with whole replicas. */
+  /** Writes that create or destroy whole replicas. They go after all others. */
   last: FamilyWrite[]
-  /** The batch holds what a vote or an answer promises, or a client waits for: it is synced. */
+  /** Whether the batch must be synced, because a vote, an acknowledgement or a client response depends on it. */
   sync: boolean
-  /** Somebody waits until it is readable. */
+  /** Whether something is waiting for the batch to become readable. */
   urgent: boolean
-  /** There is enough for a batch already: it follows at once on the one under way. */
+  /** Whether the batch is large enough to start as soon as the one in flight completes. */
   ample: boolean
-  /** Called once the batch is durable, as far as it was synced, and readable; in order. */
+  /** Called in order once the batch is readable and, if it was synced, durable. */
   landings: (() => void)[]
-  /** What can be seen by now: all are observed, then all answered. */
+  /** Completions of entries that are now visible. All observers are notified before any response is sent. */
   shows: Show[]
 }
 
@@ -49,12 +49,15 @@ export function hasWrites({ raft, meta, data, last, landings }: Gathered): boole
   return raft.length > 0 || meta.length > 0 || data.length > 0 || last.length > 0 || landings.length > 0
 }
 
-/** Only effects of committed entries, which are seen already: the next batch that somebody waits for takes them along. */
+/**
+ * Whether the batch can be deferred: it holds only the writes of committed entries, which are already visible from
+ * memory.
+ */
 export function mayWait({ sync, urgent, last, data }: Gathered): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX
 }
 
-/** The writes with their families: the log first, as it tells the story. */
+/** Flattens the batch into engine writes, with the Raft log first. */
 export function inFamilies({ raft, meta, data, families, last }: Gathered): Batch['writes'] {
   const writes: Batch['writes'] = []
   for (const write of raft) writes.push({ family: 'raft', write })

@@ -6,15 +6,15 @@ const GIB = 1024 ** 3
 
 export interface PressureLimits {
   /**
-   * Free bytes below which nothing that takes space is accepted: the larger of this and `freeShareMin` of the disk, and on a
-   * small disk a quarter of it.
+   * Minimum free bytes for accepting commands that need space. On a small disk it is capped at a quarter of the disk.
+   * If `freeShareMin` gives a larger value, that applies.
    */
   freeBytesMin: number
-  /** Share of the disk, 0 to 1. */
+  /** Minimum free fraction of the disk, 0 to 1. */
   freeShareMin: number
-  /** Files that wait for compaction at which writes are refused: RocksDB itself slows down at 20. */
+  /** Number of level-0 files above which writes are rejected. RocksDB starts throttling at 20. */
   level0FilesMax: number
-  /** A write that has been under way for longer holds new ones back. */
+  /** New writes are rejected while a write has been in flight for longer than this. */
   writeMsMax: number
 }
 
@@ -25,16 +25,17 @@ export const PRESSURE_LIMITS: PressureLimits = {
   writeMsMax: 5_000,
 }
 
-/** Space that must be free again above the limit, as a share of it, before writes are taken: no flapping. */
+/** Hysteresis: writes resume only when free space exceeds the limit by this fraction of it. */
 const RELIEF_SHARE = 0.1
-/** Of a disk of less than 4 GiB that is to be free. */
+/** The fraction that must stay free on a disk smaller than 4 GiB. */
 const SMALL_DISK_SHARE = 0.25
 
 /**
- * Why the store takes only what frees space or none: the error that clients get; null while all is well. Space that is
- * freed, and a disk that has caught up, mean service again: nothing has to be restarted. A disk that is merely behind makes
- * clients wait and try again: it is over in a moment, most of the time.
- * @param before what held until now
+ * Returns the error for commands that need disk space, or null if they are accepted. The store recovers without a
+ * restart once space is freed or compaction catches up. A compaction backlog is usually brief, so its error makes
+ * clients retry instead of fail.
+ *
+ * @param before the previous result, for hysteresis
  */
 export function judgePressure(
   stats: EngineStats,
@@ -47,16 +48,21 @@ export function judgePressure(
   const needed = before === null ? freeMin : freeMin * (1 + RELIEF_SHARE)
   if (stats.freeBytes < needed) {
     const free = `${Math.floor(stats.freeBytes / 1024 ** 2)} MiB are free`
-    return overloaded(`the disk is nearly full (${free}, ${Math.ceil(needed / 1024 ** 2)} MiB are needed); make room`)
+    return overloaded(
+      `the disk is nearly full (${free}, ${Math.ceil(needed / 1024 ** 2)} MiB are needed); free up disk space`,
+    )
   }
   const { pressure } = stats
   if (pressure === undefined) return null
-  if (pressure.oldestWriteMs > limits.writeMsMax) return overloaded('a write has not come back from the disk')
+  if (pressure.oldestWriteMs > limits.writeMsMax) return overloaded('a disk write is stalled')
   const isBehind = pressure.stalled || pressure.level0Files > limits.level0FilesMax
-  return isBehind ? new BrokerError('OVERLOADED', 'The disk is behind: what needs space has to wait') : null
+  return isBehind ? new BrokerError('OVERLOADED', 'Writes are delayed: disk compaction is falling behind') : null
 }
 
-/** Why these commands are not taken. What only gives space back goes on, so a client takes out what does not. */
+/**
+ * Returns an error if the disk is under pressure and any command needs space. The client can resend the other commands
+ * without it.
+ */
 export function lackOfSpace<Command>(
   pressure: BrokerError | null,
   { grows }: { grows?(command: Command): boolean },
@@ -67,5 +73,5 @@ export function lackOfSpace<Command>(
 }
 
 function overloaded(reason: string): BrokerError {
-  return new BrokerError('OVERLOADED', `Cannot take what needs space: ${reason}`, { hint: GROWTH_REFUSED })
+  return new BrokerError('OVERLOADED', `Rejecting writes that need disk space: ${reason}`, { hint: GROWTH_REFUSED })
 }

@@ -2,12 +2,12 @@ import { Histogram, type MetricSink } from '../../../base/metrics.ts'
 import type { Batch } from '../../engine/engine.ts'
 import { type Gathered, inFamilies } from '../write-batch.ts'
 
-/** From a memory disk to one that hangs. */
+/** Histogram buckets that span a RAM disk to a stalled disk. */
 const SYNC_SECONDS = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 4, 8]
-/** Powers of four: what one client writes, and what thousands do. */
+/** Histogram buckets in powers of four, from one client's writes to those of thousands. */
 const WRITES = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384, 65_536]
 
-/** How large the store's batches are, and how long they wait for the disk. One is under way at a time. */
+/** Measures the size and sync latency of the store's batches. Assumes that only one batch is in flight. */
 export class BatchMeter {
   readonly #seconds = new Histogram(SYNC_SECONDS)
   readonly #writes = new Histogram(WRITES)
@@ -15,7 +15,8 @@ export class BatchMeter {
   #synced = false
 
   /**
-   * What was gathered, as a batch that begins now.
+   * Records the start of a batch and returns it in the engine's format.
+   *
    * @param nowMs monotonic
    */
   begun(gathered: Gathered, nowMs: number): Batch {
@@ -31,7 +32,7 @@ export class BatchMeter {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'How long batches that wait for the disk took, from the store to the disk'
+    const help = 'Time to write and sync a batch to disk'
     sink.histogram('flockmq_store_sync_seconds', help, this.#seconds)
     sink.histogram('flockmq_store_batch_writes', 'Keys written or deleted in one batch', this.#writes)
   }

@@ -2,21 +2,21 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
 import type { Packet } from '../transport/packet.ts'
 
-/** A replica with a state. */
-interface Audited extends Hosted {
+/** An initialized replica. */
+interface CheckedReplica extends Hosted {
   readonly range: { readonly latest: RangeDescriptor; readonly applied: { index: number; hash: number } }
 }
 
 export interface AuditOptions {
   storeId: string
   send(store: string, packet: Packet): void
-  /** Hands the leadership to that store's replica; whether it succeeds shows later. */
+  /** Starts a leadership transfer to the replica on `store`, without waiting for the result. */
   transfer(range: string, store: string): void
-  /** Takes the replica of that store out of a group that is led here. */
+  /** Removes the replica on `store` from a group that this store leads. */
   replace(range: string, store: string): void
 }
 
-/** What a replica's data came to, by the leader's word: waits until as much is applied here. */
+/** The leader's checksum at a log index. It is compared with the local one once this replica has applied that index. */
 export class Expected {
   readonly #range: { readonly applied: { index: number; hash: number }; halt(reason: string): void }
   #index = 0
@@ -32,47 +32,47 @@ export class Expected {
     this.check()
   }
 
-  /** A replica that differs serves no more. */
+  /** Halts the replica if its checksum differs from the leader's. */
   check(): void {
     const { index, hash } = this.#range.applied
     if (this.#index === 0 || index < this.#index) return
     if (index === this.#index && hash !== this.#hash) {
-      this.#range.halt(`after entry ${index} its data are not those of the leader`)
+      this.#range.halt(`its checksum differs from the leader's after entry ${index}`)
     }
     this.#index = 0
   }
 }
 
 /**
- * Compares the replicas of each group by the rolling hash of their writes, and has those replaced that are halted: by a
- * hash that differs, by data that cannot be read. A leader that is halted hands over first. Where all are halted, as by an
- * entry that none can apply, nobody is replaced.
+ * Periodically compares the replicas of each range by the rolling hash of their writes, and has halted replicas
+ * (checksum mismatch, unreadable data) replaced. A halted leader first transfers its leadership. If all replicas are
+ * halted, for example by an entry that none can apply, none is replaced.
  */
 export class Audit {
   readonly #options: AuditOptions
-  /** Index of the last comparison, by range: who sleeps is not compared again. */
+  /** The last index compared, by range, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
-  /** Replicas that denied what they once had, when last looked at: `range/id`. */
-  #deny = new Set<string>()
+  /** Replicas (`range/id`) that lacked previously acknowledged entries in the last round. */
+  #suspected = new Set<string>()
   #rounds = 0
 
   constructor(options: AuditOptions) {
     this.#options = options
   }
 
-  round(hosts: Iterable<Audited>): void {
+  round(hosts: Iterable<CheckedReplica>): void {
     this.#rounds++
     const seen = new Set<string>()
-    const denied = this.#deny
-    this.#deny = new Set()
+    const suspectedBefore = this.#suspected
+    this.#suspected = new Set()
     for (const host of hosts) {
       seen.add(host.id)
-      if (!host.group.alone) this.#look(host, denied)
+      if (!host.group.alone) this.#checkRange(host, suspectedBefore)
     }
     for (const id of this.#compared.keys()) if (!seen.has(id)) this.#compared.delete(id)
   }
 
-  #look(host: Audited, denied: ReadonlySet<string>): void {
+  #checkRange(host: CheckedReplica, suspectedBefore: ReadonlySet<string>): void {
     const { id, group, range, halted } = host
     const { send, storeId, transfer } = this.#options
     const others = range.latest.replicas.filter(({ store }) => store !== storeId)
@@ -84,21 +84,24 @@ export class Audit {
       }
       return
     }
-    if (group.leads) this.#lookForLoss(host, denied)
+    if (group.leads) this.#checkForLostEntries(host, suspectedBefore)
     const { index, hash } = range.applied
     if (!group.leads || this.#compared.get(id) === index) return
     this.#compared.set(id, index)
     for (const { store } of others) send(store, { type: 'audit', range: id, index, hash })
   }
 
-  /** One that lacks what it once said to have on disk, and lasts in that, may have voted twice: it is no member to keep. */
-  #lookForLoss({ id, group }: Audited, denied: ReadonlySet<string>): void {
+  /**
+   * Replaces a replica that lacks acknowledged entries in two consecutive rounds. It has lost data, so it could vote
+   * twice.
+   */
+  #checkForLostEntries({ id, group }: CheckedReplica, suspectedBefore: ReadonlySet<string>): void {
     for (const peer of group.peers()) {
       const store = group.storeOf(peer.id)
       if (!peer.lost || peer.id === group.replica || store === undefined) continue
       const name = `${id}/${peer.id}`
-      if (denied.has(name)) this.#options.replace(id, store)
-      else this.#deny.add(name)
+      if (suspectedBefore.has(name)) this.#options.replace(id, store)
+      else this.#suspected.add(name)
     }
   }
 }

@@ -8,20 +8,20 @@ interface Damaged {
   readonly range: { halt(reason: string): void }
 }
 
-const told = new WeakSet<Damaged>()
+const logged = new WeakSet<Damaged>()
 
 /**
- * Why a query has no answer. Where the disk has damaged data, a replica that others can replace is halted, and so is made
- * anew; a sole one serves on what is left, and says so once.
+ * Converts a query's exception into an error for the client, and logs corruption once per replica. A corrupt replica is
+ * halted so that it is rebuilt, unless it is the only voter, which keeps serving its readable data.
  */
 export function queryFailed(host: Damaged, cause: unknown, log: Logger): BrokerError {
   if (!isReadFailure(cause)) {
     if (cause instanceof BrokerError) return cause
-    return new BrokerError('INVALID_ARGUMENT', 'Cannot read: the query failed', { cause })
+    return new BrokerError('INVALID_ARGUMENT', 'The query failed', { cause })
   }
   if (!host.group.sole) host.range.halt(`its data cannot be read: ${cause.message}`)
-  if (told.has(host)) return cause
-  told.add(host)
-  log.error({ range: host.id, err: cause }, `Some data of range "${host.id}" cannot be read: ${cause.message}`)
+  if (logged.has(host)) return cause
+  logged.add(host)
+  log.error({ range: host.id, err: cause }, 'Cannot read stored data of a range')
   return cause
 }

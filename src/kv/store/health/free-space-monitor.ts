@@ -4,52 +4,50 @@ import type { StoreOptions } from '../options.ts'
 import { judgePressure, PRESSURE_LIMITS } from './admission.ts'
 
 const WATCH_MS = 1_000
-/** While the disk is behind, which may be over in a moment. */
+/** Poll interval during a compaction backlog, which is usually brief. */
 const BEHIND_MS = 100
-/** A write that takes longer is worth a word: clients wait for it. */
+/** A write slower than this is logged, because clients are waiting for it. */
 const SLOW_MS = 1_000
-/** Between two such words. */
-const TELL_MS = 60_000
+/** Minimum interval between slow-disk warnings. */
+const WARN_INTERVAL_MS = 60_000
 
-/** Looks at the disk now and then: whether there is room for more, and whether it is slow. */
+/** Polls the engine for free space and write latency. */
 export class SpaceWatch {
-  /** Why nothing that takes space is accepted; null while it is. */
+  /** The error for commands that need space, while the disk is almost full or overloaded. Otherwise null. */
   refusal: BrokerError | null = null
-  /** Why nothing that takes space will be accepted for long: no use in trying again soon. */
+  /** Equal to `refusal` if the condition is likely to last, so that retrying is pointless. Otherwise null. */
   lack: BrokerError | null = null
   readonly #options: StoreOptions
   #stopTimer: (() => void) | null = null
-  #toldSlowMs = Number.NEGATIVE_INFINITY
+  #warnedSlowMs = Number.NEGATIVE_INFINITY
 
   constructor(options: StoreOptions) {
     this.#options = options
-    if (options.engine.stats().pressure !== undefined) this.#look()
+    if (options.engine.stats().pressure !== undefined) this.#poll()
   }
 
   stop(): void {
     this.#stopTimer?.()
   }
 
-  #look(): void {
+  #poll(): void {
     const { engine, pressureLimits, log, clock } = this.#options
     const before = this.lack
     const stats = engine.stats()
-    this.#tellSlow(stats.pressure?.oldestWriteMs ?? 0)
+    this.#warnIfSlow(stats.pressure?.oldestWriteMs ?? 0)
     this.refusal = judgePressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
     this.lack = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
-    if (this.lack !== null && before === null) log.warn({ err: this.lack }, 'The disk takes nothing that needs space')
-    if (this.lack === null && before !== null) log.info({}, 'The disk takes everything again')
-    this.#stopTimer = clock.after(this.refusal === this.lack ? WATCH_MS : BEHIND_MS, () => this.#look())
+    if (this.lack !== null && before === null)
+      log.warn({ err: this.lack }, 'Disk almost full or stalled: rejecting writes')
+    if (this.lack === null && before !== null) log.info({}, 'Disk recovered: accepting writes again')
+    this.#stopTimer = clock.after(this.refusal === this.lack ? WATCH_MS : BEHIND_MS, () => this.#poll())
   }
 
-  #tellSlow(waitMs: number): void {
+  #warnIfSlow(waitMs: number): void {
     const { log, clock } = this.#options
     const nowMs = clock.monotonic()
-    if (waitMs < SLOW_MS || nowMs - this.#toldSlowMs < TELL_MS) return
-    this.#toldSlowMs = nowMs
-    log.warn(
-      { waitMs: Math.round(waitMs) },
-      'The disk is slow: clients wait for a write; see flockmq_store_sync_seconds',
-    )
+    if (waitMs < SLOW_MS || nowMs - this.#warnedSlowMs < WARN_INTERVAL_MS) return
+    this.#warnedSlowMs = nowMs
+    log.warn({ waitMs: Math.round(waitMs) }, 'Slow disk: a write is delaying clients; see flockmq_store_sync_seconds')
   }
 }

@@ -7,37 +7,37 @@ import type { Traffic } from '../replica/load-stats.ts'
 import type { Group } from '../replica/raft-group.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
 
-/** One replica of a range on this store, as an operator and a balancer see it. */
+/** Statistics of one local replica, for operators and balancers. */
 export interface RangeStats {
   descriptor: RangeDescriptor
   role: 'leader' | 'follower' | 'learner' | 'candidate'
-  /** Its number in the group. */
+  /** The replica id. */
   replica: number
   leads: boolean
   term: number
-  /** Where the leader is; null: nobody knows of one here. */
+  /** The leader's store, or null if no leader is known. */
   leaderStore: string | null
-  /** Last index in the log, committed, applied. */
+  /** The last log index. `commit` and `index` are the commit index and the applied index. */
   lastIndex: number
   commit: number
   index: number
   hash: number
-  /** A change of the group is under way. */
+  /** Whether the group is in a joint configuration. */
   joint: boolean
   quiescent: boolean
-  /** Commands and bytes under way. */
+  /** Pending commands and their bytes. */
   commands: number
   bytes: number
   streams: number
   halted: string | null
   /** Bytes of the log entries kept. */
   logBytes: number
-  /** Commands and queries since it was opened, and where the load would be cut in two. */
+  /** Commands and queries accepted since the replica was opened. */
   taken: { commands: number; queries: number }
-  /** Commands that were not taken: it does not lead, another epoch, overload, a closing store. */
+  /** Commands rejected because of a wrong leader, a stale epoch, overload or shutdown. */
   refused: number
   splitHint: Uint8Array | null
-  /** Of a leader: what its log has and each store's replica has not, in entries; null: it has not been heard of late. */
+  /** On the leader: how many entries each store's replica is behind; null if it is unresponsive or needs a snapshot. */
   lag: Readonly<Record<string, number | null>>
 }
 
@@ -65,20 +65,22 @@ export function statsOf({ range, descriptor, halted, load, group, traffic }: Ser
   }
 }
 
-/** What a leader's log has and each store's replica has not, in entries; null: it has not been heard of late. */
+/**
+ * Returns how many entries each store's replica is behind the leader; null if it is unresponsive or needs a snapshot.
+ */
 export function lagOf(group: Group): Record<string, number | null> {
   const lag: Record<string, number | null> = {}
   const { lastIndex } = group.status()
   for (const { id, match, active, state } of group.peers()) {
     const store = group.storeOf(id)
     if (store === undefined || id === group.replica) continue
-    // One that waits for its state lacks all of it, however short the log is.
+    // A replica that needs a snapshot lacks all data, however short the log is.
     lag[store] = active && match > 0 && state !== 'snapshot' ? Math.max(0, lastIndex - match) : null
   }
   return lag
 }
 
-/** What keeps the ranges of a store from serving: too little space, a failed disk, an entry that cannot be applied. */
+/** Lists the problems that prevent a store's ranges from serving: a full disk, a failed write, halted ranges. */
 export function healthOf(
   space: Error | null,
   failure: Error | null,
@@ -103,16 +105,16 @@ export function collectStore(
   meter.collect(sink)
   const { batches, syncs, freeBytes, diskBytes } = engine.stats()
   sink.counter('flockmq_store_batches_total', 'Batches written to the storage engine', batches)
-  sink.counter('flockmq_store_syncs_total', 'Batches that waited for the disk', syncs)
+  sink.counter('flockmq_store_syncs_total', 'Batches synced to disk', syncs)
   for (const family of FAMILIES) {
     sink.gauge('flockmq_store_bytes', 'Bytes of keys and values', engine.bytes(family), { family })
   }
   if (diskBytes !== undefined) {
-    sink.gauge('flockmq_store_disk_bytes', 'Size of the disk that holds the data folder', diskBytes)
-    sink.gauge('flockmq_store_disk_free_bytes', 'Free bytes of this disk', freeBytes)
+    sink.gauge('flockmq_store_disk_bytes', 'Size of the disk that holds the data directory', diskBytes)
+    sink.gauge('flockmq_store_disk_free_bytes', 'Free bytes on the disk that holds the data directory', freeBytes)
   }
   for (const [outcome, count] of Object.entries(snapshots)) {
-    sink.counter('flockmq_store_snapshots_total', 'States of ranges, sent and installed', count, { outcome })
+    sink.counter('flockmq_store_snapshots_total', 'Range snapshots sent, installed or failed', count, { outcome })
   }
   for (const range of ranges) collectRange(sink, range)
 }
@@ -120,24 +122,25 @@ export function collectStore(
 function collectRange(sink: MetricSink, range: RangeStats): void {
   const labels = { range: range.descriptor.id }
   const { commands, queries } = range.taken
-  sink.counter('flockmq_range_entries_total', 'Entries applied', range.index, labels)
-  sink.counter('flockmq_range_commands_total', 'Commands taken from clients', commands, labels)
-  sink.counter('flockmq_range_commands_refused_total', 'Commands that were not taken', range.refused, labels)
-  sink.counter('flockmq_range_queries_total', 'Questions answered', queries, labels)
-  sink.gauge('flockmq_range_queued_commands', 'Commands under way', range.commands, labels)
-  sink.gauge('flockmq_range_queued_bytes', 'Bytes of commands under way', range.bytes, labels)
-  sink.gauge('flockmq_range_leader', '1 where this node leads the range', range.leads ? 1 : 0, labels)
+  sink.counter('flockmq_range_entries_total', 'Log entries applied', range.index, labels)
+  sink.counter('flockmq_range_commands_total', 'Commands accepted from clients', commands, labels)
+  sink.counter('flockmq_range_commands_refused_total', 'Commands rejected', range.refused, labels)
+  sink.counter('flockmq_range_queries_total', 'Queries served', queries, labels)
+  sink.gauge('flockmq_range_queued_commands', 'Pending commands', range.commands, labels)
+  sink.gauge('flockmq_range_queued_bytes', 'Bytes of pending commands', range.bytes, labels)
+  sink.gauge('flockmq_range_leader', '1 if this node leads the range', range.leads ? 1 : 0, labels)
   const voters = range.descriptor.replicas.filter(({ role }) => role === 'voter').length
-  sink.gauge('flockmq_range_voters', 'Replicas that decide by majority', voters, labels)
-  sink.gauge('flockmq_range_term', 'Term of the range', range.term, labels)
-  sink.gauge('flockmq_range_commit_index', 'Last entry known to be committed', range.commit, labels)
-  sink.gauge('flockmq_range_log_bytes', 'Bytes of log entries kept', range.logBytes, labels)
-  sink.gauge('flockmq_range_halted', '1 where the range is halted', range.halted === null ? 0 : 1, labels)
+  sink.gauge('flockmq_range_voters', 'Voting replicas of the range', voters, labels)
+  sink.gauge('flockmq_range_term', 'Current Raft term', range.term, labels)
+  sink.gauge('flockmq_range_commit_index', 'Raft commit index', range.commit, labels)
+  sink.gauge('flockmq_range_log_bytes', 'Size of the retained Raft log', range.logBytes, labels)
+  sink.gauge('flockmq_range_halted', '1 if the replica is halted', range.halted === null ? 0 : 1, labels)
   if (range.leads) {
     const silent = Object.values(range.lag).filter((lag) => lag === null).length
-    sink.gauge('flockmq_range_silent_replicas', 'Replicas that their leader has not heard of late', silent, labels)
+    sink.gauge('flockmq_range_silent_replicas', 'Replicas that are unresponsive or need a snapshot', silent, labels)
   }
   for (const [store, lag] of Object.entries(range.lag)) {
-    if (lag !== null) sink.gauge('flockmq_range_lag_entries', 'Entries that a replica lacks', lag, { ...labels, store })
+    if (lag !== null)
+      sink.gauge('flockmq_range_lag_entries', 'Entries a replica is behind its leader', lag, { ...labels, store })
   }
 }

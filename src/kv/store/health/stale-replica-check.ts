@@ -8,9 +8,12 @@ export interface DoubtOptions {
 }
 
 /**
- * Asks the others whether a replica that nobody talks to is still one of the group. A voter finds out when it campaigns;
- * a learner, or who sleeps or waits for its state, would stay for ever where it missed its removal. A leader that sleeps
- * tells of its range: who has lost its replica says so, and need not wait until somebody asks the range for something.
+ * Detects replicas that missed their own removal, by asking their peers whenever they have received no message for a
+ * round. A voter would find out when it campaigns, but a learner or a quiesced or uninitialized replica would remain
+ * indefinitely.
+ *
+ * A quiesced leader also sends its descriptor to a peer, so that a lost replica is reported before the next request
+ * arrives.
  */
 export class Doubt {
   readonly #options: DoubtOptions
@@ -20,7 +23,7 @@ export class Doubt {
     this.#options = options
   }
 
-  /** Of all replicas here; false where none has others to ask. */
+  /** Runs one round over all local replicas. Returns false if none of them has peers. */
   ask(replicas: Iterable<Hosted>): boolean {
     let any = false
     this.#rounds++
@@ -28,16 +31,16 @@ export class Doubt {
       const { group } = host
       if (group.alone) continue
       any = true
-      if (group.leads && group.quiescent) this.#tell(host.descriptor)
+      if (group.leads && group.quiescent) this.#sendDescriptor(host.descriptor)
       const silent = !group.leads && !group.heard
       group.heard = false
-      if (silent) this.#ask(host, host.descriptor.replicas)
+      if (silent) this.#queryPeers(host, host.descriptor.replicas)
     }
     return any
   }
 
-  /** A sleeping group is silent by right: one of them is asked, another one each time. */
-  #ask({ id, group }: Hosted, replicas: RangeDescriptor['replicas']): void {
+  /** Silence is normal in a quiesced group, so only one peer is asked per round, in rotation. */
+  #queryPeers({ id, group }: Hosted, replicas: RangeDescriptor['replicas']): void {
     const others = replicas.filter(({ store }) => store !== this.#options.storeId)
     const asked = group.quiescent ? this.#oneOf(others) : others
     for (const { store } of asked) {
@@ -45,7 +48,7 @@ export class Doubt {
     }
   }
 
-  #tell(descriptor: RangeDescriptor): void {
+  #sendDescriptor(descriptor: RangeDescriptor): void {
     const others = descriptor.replicas.filter(({ store }) => store !== this.#options.storeId)
     for (const { store } of this.#oneOf(others)) this.#options.send(store, { type: 'introduction', descriptor })
   }

@@ -35,14 +35,17 @@ import {
 } from '../replica/raft-schema.ts'
 import { configOf, RangeLog } from '../replica/range-log.ts'
 
-/** Term of the state that a range begins with. */
+/** The term of a new range's initial state. */
 export const FIRST_TERM = 1
 
-/** What a service begins with where nothing is stored. */
+/** How to create a service's initial ranges if none are stored. */
 export interface Beginning {
-  /** Where its key space is cut. */
+  /** The initial split keys. */
   splits: readonly Uint8Array[]
-  /** The voters; the same on all of them. None: its ranges come from elsewhere. */
+  /**
+   * The initial voters. The list must be the same on all of them. If empty, no ranges are created and replicas arrive
+   * from other stores.
+   */
   stores: readonly string[]
 }
 
@@ -52,14 +55,16 @@ export interface Damaged {
   reason: string
 }
 
-/** A range as its disk holds it. */
+/** A range as loaded from disk. */
 export interface StoredRange {
   descriptor: RangeDescriptor
   applied: RangeChild['applied']
   log: RangeLog
 }
 
-/** What is on disk of a service. Where a log is missing, what begins it goes to `meta` and `raft`. */
+/**
+ * Loads a service's replicas from disk. If a log is missing, appends the writes that create it to `meta` and `raft`.
+ */
 export function loadRanges(
   engine: Engine,
   service: ServiceName,
@@ -75,7 +80,7 @@ export function loadRanges(
   while (cursor.next()) {
     const { kind, range: id } = recordOf(cursor.key, service)
     if (kind === 'n') newcomers.push(decodeNewcomer(new Uint8Array(cursor.value)))
-    // What is there of a range besides its marker is worth nothing.
+    // A range with an install marker has only part of a snapshot, so ignore its other records.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
     try {
@@ -89,7 +94,7 @@ export function loadRanges(
   return { ranges, newcomers, damaged }
 }
 
-/** Ranges on this disk that nobody else could make anew. */
+/** Returns the stored ranges that have no voter on another store, and so could not be rebuilt. */
 export function aloneHere(engine: Engine, storeId: string): string[] {
   const alone: string[] = []
   for (const service of SERVICE_NAMES) {
@@ -104,44 +109,47 @@ export function aloneHere(engine: Engine, storeId: string): string[] {
   return alone
 }
 
-/** Whether another store votes: then the replica of this one can be given up, and made anew. */
+/** Whether another store has a voter, so that the local replica can be dropped and rebuilt. */
 export function hasOthers({ replicas }: RangeDescriptor, storeId: string): boolean {
   return replicas.some(({ store, role }) => role === 'voter' && store !== storeId)
 }
 
-/** One range that is whole on disk. */
+/** Loads one initialized range from disk. */
 export function loadRange(engine: Engine, service: ServiceName, id: string): StoredRange {
   const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, id))!)
   const log = RangeLog.open(engine, id)
-  assert(log !== null, `Range "${id}" has a log`)
+  assert(log !== null, `Range "${id}" has no log`)
   return { descriptor, applied: storedApplied(engine, descriptor), log }
 }
 
-/** What is known of a replica that was here and is gone for ever. */
+/** Returns the stored tombstone of the range's destroyed replica, if there is one. */
 export function storedGone(engine: Engine, range: string): Gone | null {
   const stored = engine.get('raft', goneKey(range))
   return stored === undefined ? null : decodeGone(stored)
 }
 
-/** Whether this disk has ever lost writes: what a range here was may be among them. */
+/** Whether this disk has ever lost writes, which may have included whole replicas. */
 export function hasLost(engine: Engine): boolean {
   return engine.get('raft', LOSS_KEY) !== undefined
 }
 
-/** Whether any of the first ranges was here and is gone for ever: whoever began again would vote under its old number. */
+/**
+ * Whether any initial range has a tombstone here. Bootstrapping again would then reuse a replica id, which could vote
+ * twice.
+ */
 export function hadFirst(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some((id) => storedGone(engine, id) !== null)
 }
 
 const firstName = (service: ServiceName, i: number): string => `${service}-${i + 1}`
 
-/** The range's part in a merge. */
+/** Loads the range's merge state. */
 export function storedMerge(engine: Engine, { service, id }: RangeDescriptor): MergeState {
   const stored = engine.get('meta', mergeKey(service, id))
   return stored === undefined ? NO_MERGE : decodeMergeState(stored)
 }
 
-/** The group's configuration, and the first number that no replica has had. */
+/** Loads the group's Raft configuration and the lowest unused replica id. */
 export function storedConfig(engine: Engine, descriptor: RangeDescriptor): { config: ConfState; next: number } {
   const { service, id, replicas } = descriptor
   const stored = engine.get('meta', configKey(service, id))
@@ -163,7 +171,7 @@ export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor
   cursor.close()
 }
 
-/** A folder of before there were logs has none: its log begins with what was applied. */
+/** Opens the range's log. A data directory from a version without logs gets one that starts at the applied index. */
 function withLog(
   engine: Engine,
   descriptor: RangeDescriptor,
@@ -187,7 +195,7 @@ function storedApplied(engine: Engine, { service, id }: RangeDescriptor): RangeC
   return decodeApplied(applied)
 }
 
-/** The first ranges of a service, on the stores where it begins. */
+/** Creates a service's initial ranges, with a voter on each of `stores`. */
 export function beginRanges(
   engine: Engine,
   service: ServiceName,

@@ -7,34 +7,37 @@ export interface MergeLoopOptions {
   clock: Clock
   send(store: string, packet: Packet): void
   host(range: string): MergingHost | undefined
-  /** Whether the range became a part of another one. */
+  /** Whether the range was merged into another one. */
   isAbsorbed(range: string): boolean
-  /** All stores that are known. */
+  /** Returns all known stores. */
   stores(): readonly string[]
-  /** Asks for a turn of the store's loop. */
+  /** Schedules an iteration of the store loop. */
   schedule(): void
 }
 
-/** The right range serves nobody while a merge is under way, so its leader is asked often. */
-const ASK_MS = 50
-/** What is left of an attempt that was cancelled: by now the right range may be anywhere, or a part of another one. */
-const ASK_EVERYBODY_MS = 1_000
+/** Retry interval for merge requests. It is short because the right range is unavailable during a merge. */
+const RETRY_MS = 50
+/**
+ * Interval for sending thaw requests to all stores. After a cancellation, the right range may have moved or been merged
+ * elsewhere.
+ */
+const BROADCAST_MS = 1_000
 
-/** Moves the merges of the ranges that this store leads, until each has come to its end. Decides nothing. */
+/** Drives the merges of the ranges that this store leads until each has ended. {@link Merger} makes the decisions. */
 export class MergeLoop {
   readonly #options: MergeLoopOptions
-  readonly #hosts = new Set<MergingHost>()
+  readonly #replicas = new Set<MergingHost>()
   #stop: (() => void) | null = null
-  #everybodyMs = Number.NEGATIVE_INFINITY
+  #broadcastMs = Number.NEGATIVE_INFINITY
 
   constructor(options: MergeLoopOptions) {
     this.#options = options
   }
 
-  /** The range may have something to bring to its end. */
+  /** Starts driving the replica's merge, if it leads one. */
   watch(host: MergingHost): void {
     if (!host.merger.busy) return
-    this.#hosts.add(host)
+    this.#replicas.add(host)
     this.#stop ??= this.#options.clock.after(0, () => this.#tick())
   }
 
@@ -46,7 +49,7 @@ export class MergeLoop {
     const answer = found?.merger.asked(packet) ?? null
     if (answer !== null) this.#send(from, answer)
     else if (found === undefined && thaw && isAbsorbed(right)) {
-      // By another range: so it was thawed before.
+      // The range was merged into a different range, so it must have been thawed first.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }
@@ -54,29 +57,29 @@ export class MergeLoop {
 
   stop(): void {
     this.#stop?.()
-    this.#hosts.clear()
+    this.#replicas.clear()
   }
 
   #tick(): void {
     this.#stop = null
     const { clock, host, stores, schedule } = this.#options
     const nowMs = clock.monotonic()
-    const everybody = nowMs - this.#everybodyMs >= ASK_EVERYBODY_MS
-    if (everybody) this.#everybodyMs = nowMs
-    for (const left of this.#hosts) {
+    const broadcast = nowMs - this.#broadcastMs >= BROADCAST_MS
+    if (broadcast) this.#broadcastMs = nowMs
+    for (const left of this.#replicas) {
       const { taking } = left.range.merge
       if (!left.merger.busy || taking === null || host(left.id) !== left) {
-        this.#hosts.delete(left)
+        this.#replicas.delete(left)
         continue
       }
       const ask = left.merger.tick(nowMs, host(taking.right))
       if (ask === null) continue
-      for (const store of everybody && ask.thaw ? new Set([...ask.stores, ...stores()]) : ask.stores) {
+      for (const store of broadcast && ask.thaw ? new Set([...ask.stores, ...stores()]) : ask.stores) {
         this.#send(store, ask)
       }
     }
     schedule()
-    if (this.#hosts.size > 0) this.#stop ??= clock.after(ASK_MS, () => this.#tick())
+    if (this.#replicas.size > 0) this.#stop ??= clock.after(RETRY_MS, () => this.#tick())
   }
 
   #send(store: string, packet: MergeAsk | MergeAnswer): void {

@@ -9,46 +9,48 @@ import type { RangeHost } from '../replica/replica.ts'
 import type { Service } from '../replica-set.ts'
 import type { MergeAnswer, MergeAsk } from '../transport/packet.ts'
 
-/** A replica, as a merge sees it. */
+/** The view of a replica that the merge protocol needs. */
 export interface MergingHost {
   readonly id: string
   readonly halted: string | null
   readonly group: Group
   readonly range: { readonly latest: RangeDescriptor; readonly descriptor: RangeDescriptor; readonly merge: MergeState }
-  /** Up to here all that was applied is in the engine. */
+  /** The highest applied index whose writes are in the engine. */
   readonly landedIndex: number
   readonly merger: Merger
-  /** Why the group's replicas may be others soon; null where they stay. */
+  /** Returns the reason why the replica set may change soon, or null if it is stable. */
   unsettled(): string | null
-  /** Proposes what `make` gives, unless it throws. */
+  /** Proposes the entry that `make` returns. If `make` throws, `answer` gets the error. */
   proposeMerge(make: () => MergeProposal, answer: (error: Error | null) => void): void
 }
 
-/** An attempt that is not ready to be committed after so long is cancelled: the right range serves nobody meanwhile. */
+/**
+ * A merge that is not ready to commit within this time is cancelled, because the right range is unavailable meanwhile.
+ */
 const ATTEMPT_MS_MAX = 5_000
 
 type Answer = (error: Error | null) => void
 
 /**
- * What the leader of a range does in a merge, on either side. It asks, answers and proposes, and remembers nothing that
- * matters: whoever leads next goes on from what the range has applied.
+ * The leader's side of the merge protocol, for both the left and the right range. It keeps no essential state: a new
+ * leader resumes from the range's applied merge state. Log entries are shown in brackets.
  *
  *     left                                           right
  *     begin --> [merge-begin]
- *     tick  -------- ask: freeze ------------------> [freeze]
- *     answered <---- frozen: all replicas have it -- asked
- *       '--> [merge-commit]       or, too late or refused: [merge-cancel]
- *     tick  -------- ask: thaw --------------------> [thaw]
- *     answered <---- thawed ------------------------ asked
- *       '--> [merge-end]
+ *     tick  -------- request: freeze --------------> [freeze]
+ *     response <---- frozen: all replicas have it --
+ *        '--> [merge-commit], or on timeout or refusal: [merge-cancel]
+ *     tick  -------- request: thaw ----------------> [thaw]
+ *     response <---- thawed ------------------------
+ *        '--> [merge-end]
  */
 export class Merger {
   readonly #host: MergingHost
   /** When this leader first saw the attempt; monotonic ms. */
   #sinceMs: number | null = null
-  /** A step is under way: the next one waits for what becomes of it. */
+  /** Whether a merge entry is in flight. The next step waits for its result. */
   #proposing = false
-  /** Who asked for the attempt. */
+  /** The callback of the caller that started the merge. */
   #waiting: Answer | null = null
   #reason = ''
 
@@ -56,20 +58,23 @@ export class Merger {
     this.#host = host
   }
 
-  /** This replica leads, and has an attempt to bring to its end. */
+  /** Whether this replica leads the left range of an unfinished merge. */
   get busy(): boolean {
     return this.#host.group.leads && this.#host.range.merge.taking !== null
   }
 
-  /** Why the replicas must stay who they are; null where they need not. */
+  /** Returns an error if a merge currently forbids changing the replica set, and otherwise null. */
   bound(): BrokerError | null {
     const { id, range } = this.#host
     const { taking, frozen } = range.merge
     if (!this.#proposing && frozen === null && (taking === null || taking.cancelled)) return null
-    return new BrokerError('CONFLICT', `Cannot change the replicas of range "${id}": it takes part in a merge`)
+    return new BrokerError('CONFLICT', `Cannot change the replicas of range "${id}": a merge is in progress`)
   }
 
-  /** Takes over the right neighbour, as it is known here; `done` hears of the end, or of the loss of leadership. */
+  /**
+   * Starts merging the right neighbour. `done` is called when the merge commits or is cancelled, or this replica stops
+   * leading.
+   */
   begin(right: RangeDescriptor, done: Answer): void {
     this.#propose(
       () => {
@@ -88,22 +93,25 @@ export class Merger {
     )
   }
 
-  /** What the right range's leader is to be asked now; null: nothing. */
+  /** Advances the merge on the left leader. Returns the request to send to the right range's leader, if any. */
   tick(nowMs: number, right: MergingHost | undefined): MergeAsk | null {
     const { taking } = this.#host.range.merge
     if (taking === null || this.#proposing || !this.#host.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // What has landed here was committed.
+    // The published descriptor is committed, so a higher version proves that the right range has thawed.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
-      this.#decide('merge-cancel', `not all replicas of range "${taking.right}" were ready in time`)
+      this.#decide('merge-cancel', `timed out waiting for the replicas of range "${taking.right}"`)
     } else return { type: 'merge-ask', range: taking.right, left: this.#host.id, version, stores, thaw: cancelled }
     return null
   }
 
-  /** The right range's leader was asked; null where it has no answer yet, or does not lead. */
+  /**
+   * Handles a freeze or thaw request on the right range. Returns null if this replica does not lead or has no response
+   * yet.
+   */
   asked({ left, version, stores, thaw }: MergeAsk): MergeAnswer | null {
     const { range, group } = this.#host
     if (!group.leads || !group.established || this.#proposing) return null
@@ -114,24 +122,29 @@ export class Merger {
       ...{ descriptor: null, index: 0, term: 0 },
     })
     if (thaw && range.descriptor.epoch.version > version) return { ...refused(''), state: 'thawed' }
-    if (latest.epoch.version !== version) return refused('its boundary is another one by now')
+    if (latest.epoch.version !== version) return refused('its boundary has changed')
     if (thaw) {
-      this.#propose(() => this.#still(version, left, { type: 'thaw' }))
+      this.#propose(() => this.#ifVersionUnchanged(version, left, { type: 'thaw' }))
       return null
     }
     if (merge.frozen !== null) {
-      if (merge.frozen.left !== left) return refused(`it is frozen for range "${merge.frozen.left}"`)
+      if (merge.frozen.left !== left) return refused(`it is frozen for a merge with range "${merge.frozen.left}"`)
       const { index } = merge.frozen
       const term = this.#onAllDisks(index) ? group.log.term(index) : null
       return term === null ? null : { ...refused(''), state: 'frozen', descriptor: latest, index, term }
     }
-    if (merge.taking !== null) return refused(`it is about to take over range "${merge.taking.right}"`)
-    if (storesOf(latest).join('\0') !== [...stores].sort().join('\0')) return refused('its replicas are elsewhere')
+    if (merge.taking !== null) return refused(`it is already merging with range "${merge.taking.right}"`)
+    if (storesOf(latest).join('\0') !== [...stores].sort().join('\0'))
+      return refused('its replicas are on different stores')
     if (this.#host.unsettled() !== null || !this.#allFollow()) return null
     this.#propose(() => {
       const objection = this.#host.unsettled()
       if (objection !== null) throw refusal(left, latest.id, objection)
-      return this.#still(version, left, { type: 'freeze', left, confVersion: range.latest.epoch.confVersion })
+      return this.#ifVersionUnchanged(version, left, {
+        type: 'freeze',
+        left,
+        confVersion: range.latest.epoch.confVersion,
+      })
     })
     return null
   }
@@ -147,11 +160,11 @@ export class Merger {
     else if (state === 'frozen' && descriptor !== null) {
       const fits = meet(range.latest, descriptor) && sameStores(range.latest, descriptor)
       if (fits) this.#propose(() => ({ type: 'merge-commit', right: descriptor, index, term }))
-      else this.#decide('merge-cancel', 'they are no neighbours on the same stores')
+      else this.#decide('merge-cancel', 'the ranges are not adjacent or not on the same stores')
     }
   }
 
-  /** The range has taken over, or given up. */
+  /** Called when the merge state changes. Completes the caller's request if the merge was committed or cancelled. */
   decided(): void {
     const { taking } = this.#host.range.merge
     if (taking !== null && !taking.cancelled) return
@@ -160,7 +173,7 @@ export class Merger {
     waiting?.(taking === null ? null : refusal(this.#host.id, taking.right, this.#reason))
   }
 
-  /** This replica leads no more: another one brings it to its end. */
+  /** Fails the caller's request because this replica no longer leads. The next leader finishes the merge. */
   lost(error: BrokerError): void {
     const waiting = this.#waiting
     this.#waiting = null
@@ -182,23 +195,29 @@ export class Merger {
     })
   }
 
-  /** What was asked of one generation is done to no other: a split may have been queued before it. */
-  #still(version: number, left: string, step: MergeProposal): MergeProposal {
+  /**
+   * Returns `step` if the boundary version is unchanged, and otherwise throws. A split may have been queued ahead of
+   * it.
+   */
+  #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#host.range.latest
-    if (epoch.version !== version) throw refusal(left, id, 'its boundary is another one by now')
+    if (epoch.version !== version) throw refusal(left, id, 'its boundary has changed')
     return step
   }
 
   #beginObjection(left: RangeDescriptor, right: RangeDescriptor): string | null {
     const { frozen, taking } = this.#host.range.merge
-    if (frozen !== null) return `it is about to become a part of range "${frozen.left}" itself`
-    if (taking !== null) return `its attempt to take over range "${taking.right}" has not come to its end`
-    if (left.service !== right.service || !meet(left, right)) return 'they are no neighbours'
+    if (frozen !== null) return `it is already being merged into range "${frozen.left}"`
+    if (taking !== null) return `its merge with range "${taking.right}" is still in progress`
+    if (left.service !== right.service || !meet(left, right)) return 'the ranges are not adjacent'
     if (!sameStores(left, right)) return 'their replicas are not on the same stores'
     return this.#host.unsettled()
   }
 
-  /** Also on this one's: a replica whose disk has it can apply all up to there without the others. */
+  /**
+   * Whether all replicas, including this one, have persisted the log up to `index`. Each can then apply it without a
+   * quorum.
+   */
   #onAllDisks(index: number): boolean {
     return this.#host.landedIndex >= index && this.#host.group.peers().every(({ match }) => match >= index)
   }
@@ -213,8 +232,8 @@ function refusal(left: string, right: string, reason: string): BrokerError {
 }
 
 /**
- * The right range of a merge's commit on this store, once all of it is applied; null where the entry takes over none.
- * Without it the left range stops: nothing is ever taken over that is not there.
+ * Returns the local right range for a merge commit, 'waits' until that range is fully applied, or null if the entry has
+ * no effect. If the right replica is missing, halts the left range rather than merge without its data.
  */
 export function rightOf<Command, Response, Query, Answer, Effect>(
   { data, index }: Entry,
@@ -225,7 +244,7 @@ export function rightOf<Command, Response, Query, Answer, Effect>(
   if (merge.type !== 'merge-commit' || !host.range.takes(merge)) return null
   const right = service.rightOf(host, merge)
   if (right === null) {
-    host.range.halt(`entry ${index} takes over range "${merge.right.id}", of which there is no replica here`)
+    host.range.halt(`entry ${index} merges range "${merge.right.id}", which has no replica on this node`)
   }
   return right
 }

@@ -4,18 +4,18 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { FIRST_KEY } from '../../snapshot/index.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
-/** A replica with a state: its keys as applied, and as they are on disk. */
+/** An initialized replica, with its persisted and its latest applied descriptor. */
 interface Holder {
   readonly descriptor: RangeDescriptor
   readonly range: { readonly latest: RangeDescriptor }
 }
 
 /**
- * Those whose ranges are a part of the one that is described, but for those that a left range's replica here, not one of
- * `replaced`, may still have to take over.
+ * Returns the local replicas whose ranges have been merged into `by`. Excludes those that a local left replica, other
+ * than one in `replaced`, may still need in order to apply the merge.
  *
- * A range owns its first key for as long as it lives, and along every key generations only rise: so where a later one of
- * another range covers that key, it is no more.
+ * A range owns its start key for its whole lifetime, and the boundary version at any key only increases. So if another
+ * range with a higher version covers that key, the range no longer exists.
  */
 export function absorbedBy<Host extends Holder>(
   hosts: Iterable<Host>,
@@ -32,7 +32,10 @@ export function absorbedBy<Host extends Holder>(
   return absorbed.filter(({ range }) => !isNeeded(all, range.latest, proof, gone))
 }
 
-/** Whether a left range's replica here, none of `gone`, may still have to take over keys that begin at `start`. */
+/**
+ * Whether a local left replica that is not in `gone` may still have to apply a merge with the range starting at
+ * `start`.
+ */
 export function isNeeded(
   hosts: Iterable<Holder>,
   { start }: Bounds,
@@ -48,14 +51,14 @@ export function isNeeded(
 }
 
 /**
- * Whether a replica here waits for the state of a range that some of these keys have become since. The split would make
- * that replica a second time, though it may have voted.
+ * Whether the descriptor `by` predates a split whose child already has an uninitialized replica here. Applying that
+ * split would create the child replica a second time, although it may already have voted.
  */
 export function isOutgrown(
   by: RangeDescriptor,
-  newcomers: Iterable<{ readonly descriptor: RangeDescriptor }>,
+  uninitialized: Iterable<{ readonly descriptor: RangeDescriptor }>,
 ): boolean {
-  for (const { descriptor } of newcomers) {
+  for (const { descriptor } of uninitialized) {
     const isLater = descriptor.id !== by.id && descriptor.epoch.version > by.epoch.version
     if (isLater && overlaps(descriptor, by)) return true
   }

@@ -6,18 +6,21 @@ import { lagOf } from '../health/metrics.ts'
 import type { Group } from '../replica/raft-group.ts'
 import type { Place } from '../replica/raft-schema.ts'
 
-/** What a store is to be to a range. */
+/** The role that a store should have in a range. */
 export interface ReplicaChange {
   store: string
   role: 'voter' | 'learner' | 'none'
 }
 
-/** Who lacks more must not vote: until it has that, nothing might be committed. Above any rule of balancers that makes sense. */
+/**
+ * Maximum lag for promoting a learner, because a lagging voter can block commits. Balancers should use a stricter
+ * limit.
+ */
 const VOTER_LAG_ENTRIES_MAX = 10_000
 
 /**
- * The change of the group that makes it so. A store that comes gets a number that no replica has had; one that is to vote
- * must be a learner that has caught up, as the leader knows; and a majority must be there afterwards.
+ * Validates replica changes and translates them into a Raft configuration change. A new replica gets an unused id. A
+ * new voter must be a learner that has caught up, and a quorum must be reachable after the change.
  *
  * Source: Ongaro, thesis, 4.2.1.
  */
@@ -38,7 +41,7 @@ export function memberChanges(
     if (role === 'voter' && known?.role !== 'voter' && lag !== null) {
       const why = known === undefined ? 'make it a learner first' : whyLate(lag[store] ?? null)
       if (why !== null)
-        throw new BrokerError('CONFLICT', `Cannot let store "${store}" vote in range "${range}": ${why}`)
+        throw new BrokerError('CONFLICT', `Cannot make store "${store}" a voter of range "${range}": ${why}`)
     }
     const id = known?.replica ?? next++
     if (known === undefined) places.push({ replica: id, store })
@@ -48,7 +51,7 @@ export function memberChanges(
   return { members, places }
 }
 
-/** Of the voters that there will be, a majority must be heard now: else the group would wait for whoever may never come back. */
+/** Throws unless a majority of the new voters is reachable now. Otherwise the range would lose its quorum. */
 function checkMajority(range: string, group: Group, members: readonly MemberChange[]): void {
   const { voters: before } = group.status().config
   const voters = new Set(before)
@@ -56,20 +59,20 @@ function checkMajority(range: string, group: Group, members: readonly MemberChan
     if (type === 'add-voter') voters.add(id)
     else voters.delete(id)
   }
-  const heard = new Set([group.replica, ...group.peers().flatMap(({ id, active }) => (active ? [id] : []))])
-  const there = [...voters].filter((id) => heard.has(id)).length
-  if (voters.size === 0 || there * 2 > voters.size) return
-  const message = `Cannot change the replicas of range "${range}" so: ${there} of its ${voters.size} voters would be heard`
-  throw new BrokerError('CONFLICT', `${message}; bring others back first, or remove those that are dead`)
+  const reachable = new Set([group.replica, ...group.peers().flatMap(({ id, active }) => (active ? [id] : []))])
+  const reachableVoters = [...voters].filter((id) => reachable.has(id)).length
+  if (voters.size === 0 || reachableVoters * 2 > voters.size) return
+  const message = `Cannot change the replicas of range "${range}": only ${reachableVoters} of ${voters.size} voters would be reachable`
+  throw new BrokerError('CONFLICT', `${message}; restore the unreachable nodes first, or remove those that are dead`)
 }
 
 function whyLate(entries: number | null): string | null {
-  if (entries === null) return 'it has not been heard of late, or waits for its state; try again when it has caught up'
+  if (entries === null) return 'it is unresponsive or waiting for a snapshot; try again when it has caught up'
   if (entries <= VOTER_LAG_ENTRIES_MAX) return null
-  return `it lacks ${entries} entries; try again when it has caught up`
+  return `it is ${entries} entries behind; try again when it has caught up`
 }
 
-/** The replicas that a configuration of the group speaks of. */
+/** Returns the replica set for a Raft configuration. */
 export function replicasOf(config: ConfState, group: Group, range: string): Replica[] {
   const voters = new Set([...config.voters, ...config.outgoing])
   const ids = new Set([...voters, ...config.learners, ...config.learnersNext])
@@ -77,12 +80,12 @@ export function replicasOf(config: ConfState, group: Group, range: string): Repl
     .sort((a, b) => a - b)
     .map((replica) => {
       const store = group.storeOf(replica)
-      assert(store !== undefined, `Replica ${replica} of range "${range}" has a place`)
+      assert(store !== undefined, `The store of replica ${replica} of range "${range}" is unknown`)
       return { store, replica, role: voters.has(replica) ? 'voter' : 'learner' }
     })
 }
 
-/** Changes of a group that are in its log, and not known to be committed. */
+/** Configuration changes that are in the log but not known to be committed. */
 export class PendingChanges {
   readonly #range: string
   readonly #byIndex = new Map<number, { term: number; answer: (error: BrokerError | null) => void }>()
@@ -102,7 +105,7 @@ export class PendingChanges {
   committed({ index, term }: { index: number; term: number }): void {
     const change = this.#byIndex.get(index)
     this.#byIndex.delete(index)
-    const lost = `Range "${this.#range}" has another entry in the place of this change`
+    const lost = `The replica change of range "${this.#range}" was overwritten by another leader`
     change?.answer(change.term === term ? null : new BrokerError('NOT_LEADER', lost))
   }
 

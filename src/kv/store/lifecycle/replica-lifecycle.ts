@@ -13,7 +13,7 @@ import { encodeState, goneKey, stateKey } from '../replica/raft-schema.ts'
 import type { RangeLog } from '../replica/range-log.ts'
 import { newcomerRecord } from '../replica/uninitialized-replica.ts'
 
-/** Takes in the state that is offered, in place of what the replica had in `boundaries`; its log begins anew. */
+/** Creates the receiver for a snapshot that replaces the replica's data in `boundaries` and restarts its log. */
 export function receiverOf(
   offer: SnapshotOffer,
   log: RangeLog,
@@ -37,7 +37,7 @@ export function receiverOf(
   })
 }
 
-/** Of a replica that is gone the disk keeps but `gone`; null: nothing. */
+/** Returns the writes that destroy a replica's metadata and log, leaving `gone` as its tombstone (none if null). */
 export function forgetting(service: ServiceName, range: string, log: RangeLog, gone: Uint8Array | null): FamilyWrite[] {
   const records = recordsPrefix(service, range)
   const writes: FamilyWrite[] = [

@@ -17,16 +17,16 @@ import {
 import type { Hosted } from '../replica/replica-handle.ts'
 import type { Gathered } from '../write-batch.ts'
 
-/** A replica whose state can be sent. */
+/** A replica that can be the source of a snapshot. */
 export interface SnapshotSourceHost extends Hosted {
   readonly descriptor: RangeDescriptor
   snapshot(): SnapshotOffer['snapshot'] | null
 }
 
-/** What becomes of what comes in. */
+/** An accepted incoming snapshot. */
 export interface Admission {
   receiver: SnapshotReceiver
-  /** The last batch has landed, or it was given up after the first one. */
+  /** Called when the last batch is written, or when the install is aborted after the replica was cleared. */
   ended(outcome: 'installed' | 'emptied'): void
 }
 
@@ -36,35 +36,35 @@ export interface SnapshotsOptions {
   /** Monotonic ms. */
   now(): number
   send(store: string, service: ServiceName, toSender: boolean, message: SnapshotMessage): void
-  /** Takes the replica down for what is offered, or says why not. */
+  /** Closes the replica so that the snapshot can be installed, or returns the reason for declining it. */
   admit(offer: SnapshotOffer, from: string): Admission | 'needless' | { refused: string }
-  /** There may be something to do. */
+  /** Schedules the store loop, and the given replica if there is one. */
   wake(host: Hosted | null): void
   bytesPerSecond: number | undefined
   limits?: Partial<SnapshotLimits>
 }
 
-/** Bandwidth of all snapshots that are sent. */
+/** Default total bandwidth for outgoing snapshots. */
 const SNAPSHOT_BYTES_PER_SECOND = 64 * 1024 * 1024
-/** Snapshots that are sent at once; others wait. What comes in is bounded by the senders. */
+/** Maximum concurrent outgoing snapshots. Further ones are queued. */
 const SENDERS_MAX = 2
-/** As many may come in at once: a store that is new is sent all of its ranges. */
+/** Maximum concurrent incoming snapshots. A new store receives snapshots of all its ranges at about the same time. */
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
 /**
- * Reading a state blocks the loop, and a write needs several turns of it: after so long, or one chunk, senders rest for as long as
- * they have read (bench: `ranges move`).
+ * Time budget for reading snapshot data, which blocks the event loop and so delays writes. After this time (or one
+ * chunk), senders pause for as long as they have read (bench: `ranges move`).
  */
 const READ_MS = 2
 const REST_MS_MAX = 100
-/** Silence of a sender whose range looks for a leader. */
-const DOUBTED_MS_MAX = 1_000
+/** How long a sender may be silent while its range holds an election, before the snapshot is aborted. */
+const ELECTION_SILENCE_MS_MAX = 1_000
 
 interface Outgoing {
   host: SnapshotSourceHost
   to: ReplicaId
   store: string
-  /** Null while it waits for its turn. */
+  /** Null while the snapshot is queued. */
   sender: SnapshotSender | null
   term: number
 }
@@ -75,7 +75,7 @@ interface Incoming {
   admission: Admission
 }
 
-/** All states on their way from and to this store. Moves the machines; decides nothing but their number. */
+/** Drives all incoming and outgoing snapshots of this store, and limits how many run concurrently. */
 export class Snapshots {
   readonly #options: SnapshotsOptions
   readonly #limits: SnapshotLimits
@@ -85,7 +85,7 @@ export class Snapshots {
   #offers: { from: string; offer: SnapshotOffer }[] = []
   #streams = 0
   #restUntilMs = 0
-  /** States sent and installed since the start, and those that were given up. */
+  /** Snapshots sent, installed and failed since startup. */
   readonly counts = { sent: 0, installed: 0, failed: 0 }
 
   constructor(options: SnapshotsOptions) {
@@ -98,35 +98,35 @@ export class Snapshots {
     return this.#outgoing.size > 0 || this.#incoming.size > 0 || this.#offers.length > 0
   }
 
-  /** Ranges that are being installed here, with their keys. */
+  /** Returns the descriptors of the snapshots being installed. */
   *arriving(): Iterable<RangeDescriptor> {
     for (const { offer } of this.#incoming.values()) yield offer.descriptor
   }
 
-  /** Term of the leader whose state of this range is being installed here; null: none is. */
+  /** Returns the term of the leader whose snapshot of `range` is being installed, or null if there is none. */
   termOf(range: string): number | null {
     for (const { offer } of this.#incoming.values()) if (offer.descriptor.id === range) return offer.term
     return null
   }
 
-  /** Somebody campaigns, as if the range had no leader: a sender that is silent too is not waited for. */
+  /** Called when a replica of the range campaigns. Aborts the incoming snapshot if its sender has also gone silent. */
   doubt(range: string): void {
     const nowMs = this.#options.now()
     for (const { offer, admission } of this.#incoming.values()) {
-      if (offer.descriptor.id !== range || admission.receiver.silentMs(nowMs) < DOUBTED_MS_MAX) continue
-      admission.receiver.cancel('the sender is silent, and its range looks for a leader')
+      if (offer.descriptor.id !== range || admission.receiver.silentMs(nowMs) < ELECTION_SILENCE_MS_MAX) continue
+      admission.receiver.cancel('the sender is unresponsive and the range is electing a leader')
       this.#options.wake(null)
     }
   }
 
-  /** The leader at `host` wants replica `to` to have its state. */
+  /** Queues a snapshot from the local leader to replica `to`. */
   request(host: SnapshotSourceHost, to: ReplicaId, store: string): void {
     for (const each of this.#outgoing.values()) if (each.host === host && each.to === to) return
     this.#outgoing.set(++this.#streams, { host, to, store, sender: null, term: host.group.term })
     this.#options.wake(null)
   }
 
-  /** This replica sends nothing any more. */
+  /** Cancels all outgoing snapshots of a replica. */
   cancel(host: Hosted, reason: string): void {
     for (const [stream, each] of this.#outgoing) {
       if (each.host !== host) continue
@@ -150,7 +150,10 @@ export class Snapshots {
     this.#options.wake(null)
   }
 
-  /** Begins what waits, while no batch is under way: then the engine shows exactly the state that has landed. */
+  /**
+   * Starts queued snapshots. Call it only while no batch is in flight, so that the engine's state matches the persisted
+   * index.
+   */
   begin(): void {
     let free = SENDERS_MAX
     for (const { sender } of this.#outgoing.values()) if (sender !== null) free--
@@ -163,7 +166,7 @@ export class Snapshots {
     }
   }
 
-  /** Sends what can be sent, and gathers what is to be written. */
+  /** Sends the chunks that are ready, and adds received data to the next batch. */
   pump(gathered: Gathered): void {
     const nowMs = this.#options.now()
     for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, gathered)
@@ -172,8 +175,8 @@ export class Snapshots {
   }
 
   /**
-   * How long until {@link pump} has something to do without a message, in whole ms, so that time has passed by then; null
-   * where nothing is on its way.
+   * Returns the time until {@link pump} must run again, or null if no snapshot is in progress. It is rounded up to
+   * whole ms, so that the timer does not fire early.
    */
   waitMs(): number | null {
     const nowMs = this.#options.now()
@@ -185,7 +188,7 @@ export class Snapshots {
   #open(stream: number, { host, to, term }: Outgoing): SnapshotSender | null {
     const { engine, now } = this.#options
     const snapshot = host.group.leads && host.group.term === term ? host.snapshot() : null
-    // A state from before the replica was one of the group knows nothing of it: later.
+    // The persisted state may predate the recipient's membership. Report a failure, so that Raft retries later.
     if (snapshot === null || !host.descriptor.replicas.some(({ replica }) => replica === to)) {
       host.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null
@@ -208,7 +211,7 @@ export class Snapshots {
 
   #send(stream: number, { host, to, store, sender, term }: Outgoing, nowMs: number): void {
     if (sender === null) return
-    if (!host.group.leads || host.group.term !== term) sender.cancel('the leader is another one by now')
+    if (!host.group.leads || host.group.term !== term) sender.cancel('the leader has changed')
     for (let next = sender.next(nowMs); next !== null; next = sender.next(nowMs)) {
       this.#options.send(store, host.service, false, next)
       if (this.#options.now() - nowMs >= READ_MS) break
@@ -218,7 +221,7 @@ export class Snapshots {
     const arrived = sender.outcome !== 'failed'
     this.counts[arrived ? 'sent' : 'failed']++
     const fields = { range: host.id, store, reason: sender.reason }
-    if (!arrived) this.#options.log.warn(fields, 'A snapshot did not arrive')
+    if (!arrived) this.#options.log.warn(fields, 'Failed to send a snapshot')
     host.group.step({ type: 'snapshot-report', id: to, arrived })
     this.#options.wake(host)
   }
@@ -230,12 +233,12 @@ export class Snapshots {
     if (this.#incoming.has(name)) return
     const answer = (message: SnapshotMessage) => this.#options.send(from, service, true, message)
     const tooMany = this.#incoming.size >= RECEIVERS_MAX
-    const admission = tooMany ? { refused: 'others come in' } : this.#options.admit(offer, from)
+    const admission = tooMany ? { refused: 'too many incoming snapshots' } : this.#options.admit(offer, from)
     if (admission === 'needless') answer({ type: 'done', stream, outcome: 'needless' })
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // The first batch is gathered with whatever the replica still had to write, and nothing comes between.
+    // Add the first writes now, so that they directly follow the closed replica's last writes in the same batch.
     this.#write(name, this.#incoming.get(name)!, this.#options.now(), gathered)
   }
 
@@ -260,7 +263,7 @@ export class Snapshots {
     const installed = receiver.outcome === 'installed'
     this.counts[installed ? 'installed' : 'failed']++
     const fields = { range: offer.descriptor.id, from, reason: receiver.reason }
-    if (!installed) this.#options.log.warn(fields, 'A snapshot was given up before its end')
+    if (!installed) this.#options.log.warn(fields, 'Failed to receive a snapshot')
     admission.ended(installed ? 'installed' : 'emptied')
   }
 }

@@ -17,33 +17,33 @@ import { encodeConfig, encodeLogEntry, encodeState, entryKey, stateKey } from '.
 import { RangeLog } from '../replica/range-log.ts'
 
 /**
- * Beyond what this replica knows of terms, replica numbers and configurations: the lost ones may have gone on for a
- * while, and nothing that they have told shall ever be newer than what follows here.
+ * Added to the term, the next replica id and the configuration version. The lost replicas may have advanced further
+ * than this one knows, and nothing they sent may ever look newer than the recovered state.
  */
 const SKIPPED = 1_000
 
-/** What recovering one range here would mean. */
+/** The plan for recovering one range from its local replica. */
 export interface Recovery {
   range: string
   service: ServiceName
-  /** What this replica was. */
+  /** The local replica's role before recovery. */
   role: Replica['role'] | null
-  /** Stores of the replicas that are given up. */
+  /** The stores whose replicas will be dropped. */
   others: readonly string[]
   applied: number
   commit: number
-  /** The last entry here, and its term: of several replicas, the one with the highest term, then index, knows most. */
+  /** The last local log index. The best replica to recover from has the highest `lastTerm`, then the highest `last`. */
   last: number
   lastTerm: number
-  /** Changes of the group in the log that will not be made. */
+  /** The number of unapplied configuration changes that will be discarded. */
   changes: number
-  /** Why it cannot be done; null: it can. */
+  /** The reason why the range cannot be recovered here, or null if it can. */
   refused: string | null
-  /** Nothing need be done: it is the only replica. */
+  /** Whether this is already the only replica, so that no recovery is needed. */
   alone: boolean
 }
 
-/** All ranges of which this store has something. The engine must be at rest. */
+/** Returns a recovery plan for every range on this store. Nothing else may be using the engine. */
 export function planRecovery(engine: Engine, store: string): Recovery[] {
   const found: Recovery[] = []
   const cursor = engine.cursor('meta', {})
@@ -56,13 +56,13 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
   } finally {
     cursor.close()
   }
-  // One that is emptied has both records.
+  // A replica that was cleared for a snapshot can have both records.
   return found.filter(({ range }, at) => found.findIndex((other) => other.range === range) === at)
 }
 
 /**
- * Makes this store's replica of a range its only voter. What others have committed and this one lacks is lost. The entries
- * of its log stay, but for changes of the group, which would bring lost replicas back: they become entries without effect.
+ * Returns the writes that make the local replica the range's only voter. Committed entries that it lacks are lost. Its
+ * log is kept, but unapplied configuration changes become empty entries, because they would bring lost replicas back.
  */
 export function recoveryWrites(engine: Engine, store: string, { range, service }: Recovery): Batch['writes'] {
   const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, range))!)
@@ -105,32 +105,33 @@ function planOf(engine: Engine, store: string, service: ServiceName, range: stri
   const none = { range, service, role: null, others: [], applied: 0, commit: 0, last: 0, lastTerm: 0, changes: 0 }
   const refused = (why: string): Recovery => ({ ...none, refused: why, alone: false })
   if (engine.get('meta', newcomerKey(service, range)) !== undefined) {
-    return refused('this node has a replica without a state: it was still to be copied here')
+    return refused('the replica on this node is uninitialized: it has not received a snapshot yet')
   }
-  if (findMarker(engine, service, range) !== null) return refused('its state was being copied here, and is not whole')
+  if (findMarker(engine, service, range) !== null)
+    return refused('the replica on this node has only part of a snapshot')
   try {
     const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, range))!)
     const own = descriptor.replicas.find((each) => each.store === store)
     const others = descriptor.replicas.filter((each) => each.store !== store).map((each) => each.store)
-    if (own === undefined) return refused('this node has no part in it any more')
+    if (own === undefined) return refused('this node was removed from the range')
     const stored = engine.get('meta', appliedKey(service, range))
     const log = RangeLog.open(engine, range)
-    if (stored === undefined || log === null) return refused('this node has no log of it, or nothing applied')
+    if (stored === undefined || log === null) return refused('this node has no log or no applied state for the range')
     const { index: applied } = decodeApplied(stored)
     const last = log.lastIndex()
     const changes = changesOf(log, applied).length
     const { config } = storedConfig(engine, descriptor)
     const alone = others.length === 0 && config.voters.length === 1 && config.outgoing.length === 0 && changes === 0
     const merging = engine.get('meta', mergeKey(service, range)) !== undefined
-    // It is written along with other things alone, so that what is applied may be ahead of it.
+    // The commit index is persisted only with other log writes, so the applied index can be ahead of it.
     const commit = Math.max(applied, log.hardState.commit)
     return {
       ...{ range, service, role: own.role, others, applied, commit, last, lastTerm: log.term(last)!, changes },
-      refused: merging ? 'a merge with its neighbour is under way, which only both of them together can end' : null,
+      refused: merging ? 'a merge is in progress, and completing it needs both ranges' : null,
       alone: alone && !merging,
     }
   } catch (error) {
-    return refused(`its records here are damaged: ${(error as Error).message}`)
+    return refused(`its metadata on this node is corrupt: ${(error as Error).message}`)
   }
 }
 

@@ -13,25 +13,27 @@ import {
   stateKey,
 } from '../replica/raft-schema.ts'
 
-/** What family `raft` tells of one range's log. */
+/** The records of one range found in the column family `raft`. */
 interface LogRecords {
   state: LogState | null
-  /** Of the last entry seen; null before the first. */
+  /** The last entry seen; null before the first. */
   last: { index: number; term: number } | null
   first: number | null
-  /** A replica that was here is gone: then there need not be a log. */
+  /** The replica id in the range's tombstone, if it has one. Such a range needs no log. */
   gone: number | null
 }
 
 /**
- * Reads all logs: their entries follow on each other and on what was compacted away, their terms only rise, and they reach
- * at least as far as what was applied. `applied`: by range, for all that are whole;
- * `newcomers`: those that have no state yet.
+ * Verifies all Raft logs: entries must be contiguous from the compaction point, terms must not decrease, and the log
+ * must reach the applied index.
+ *
+ * @param applied the applied index of each initialized range
+ * @param uninitialized the ranges whose replicas have no state yet
  */
 export function verifyLogs(
   engine: Engine,
   applied: ReadonlyMap<string, number>,
-  newcomers: ReadonlySet<string>,
+  uninitialized: ReadonlySet<string>,
   report: VerifyReport,
 ): void {
   const logs = new Map<string, LogRecords>()
@@ -48,26 +50,26 @@ export function verifyLogs(
         log.gone = decodeGone(value).replica
         return
       }
-      demand(Buffer.compare(key, stateKey(range)) === 0, 'It is of no kind that a log has')
+      demand(Buffer.compare(key, stateKey(range)) === 0, 'Unknown kind of Raft log record')
       log.state = decodeState(value)
     } else readEntry(log, index, value)
   })
   for (const [range, log] of logs) {
     attempt(stateKey(range), report, () => {
-      if (newcomers.has(range) || (log.gone !== null && log.state === null && log.last === null)) return
+      if (uninitialized.has(range) || (log.gone !== null && log.state === null && log.last === null)) return
       const index = applied.get(range)
-      demand(index !== undefined, `There is a log of range "${range}", and no such range`)
+      demand(index !== undefined, `Found a log for range "${range}", which does not exist`)
       checkLog(log, index)
     })
   }
   for (const range of applied.keys()) {
     if (logs.has(range)) continue
-    // A folder of before there were logs has none at all.
+    // A data directory from a version without Raft logs has none at all.
     if (logs.size > 0) report.damage(stateKey(range), `Range "${range}" has no log`)
   }
 }
 
-/** The configuration of a range's group must at least be readable. */
+/** Checks that a stored Raft configuration can be decoded and has a voter. */
 export function verifyConfig(value: Uint8Array): void {
   const { voters } = decodeConfig(value).config
   demand(voters.length > 0, 'The group has no voter')
@@ -79,17 +81,20 @@ function readEntry(log: LogRecords, index: number, value: Uint8Array): void {
   log.first ??= index
   log.last = { index, term }
   if (last === null) return
-  demand(index === last.index + 1, `Entry ${index} follows on entry ${last.index}`)
-  demand(term >= last.term, `Its term ${term} is before the one of the entry before, ${last.term}`)
+  demand(index === last.index + 1, `Entry ${index} follows entry ${last.index}`)
+  demand(term >= last.term, `The entry's term ${term} is lower than the previous entry's term ${last.term}`)
 }
 
 function checkLog({ state, last, first }: LogRecords, applied: number): void {
-  demand(state !== null, 'The log has entries, and no state')
+  demand(state !== null, 'The log has entries but no hard state')
   const { hardState, compacted } = state
   const end = last ?? compacted
-  demand(first === null || first === compacted.index + 1, `The log begins with entry ${first} after ${compacted.index}`)
-  demand(end.term <= hardState.term, `The last entry is of term ${end.term}, the replica is in term ${hardState.term}`)
-  demand(hardState.commit <= end.index, `What is committed, ${hardState.commit}, is beyond the end, ${end.index}`)
-  demand(applied <= end.index, `What is applied, ${applied}, is beyond the end, ${end.index}`)
-  demand(applied >= compacted.index, `What is applied, ${applied}, is before the beginning, ${compacted.index}`)
+  demand(
+    first === null || first === compacted.index + 1,
+    `The log starts at entry ${first}, but was compacted up to ${compacted.index}`,
+  )
+  demand(end.term <= hardState.term, `The last entry's term ${end.term} exceeds the replica's term ${hardState.term}`)
+  demand(hardState.commit <= end.index, `The commit index ${hardState.commit} is past the last log index ${end.index}`)
+  demand(applied <= end.index, `The applied index ${applied} is past the last log index ${end.index}`)
+  demand(applied >= compacted.index, `The applied index ${applied} is before the compaction point ${compacted.index}`)
 }

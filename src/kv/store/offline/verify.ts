@@ -19,10 +19,10 @@ import { decodeNewcomer } from '../replica/raft-schema.ts'
 import { ANSWERS } from '../transport/response-codec.ts'
 import { verifyConfig, verifyLogs } from './verify-log.ts'
 
-/** Reads all that a service has in one range. */
+/** Verifies all of a service's records in one range. */
 export type ServiceVerifier = (reader: Reader, boundary: Bounds, report: VerifyReport) => void
 
-/** What is where: for what concerns a whole family, `range` is empty. */
+/** Provides the report for each column family and range. `range` is empty for findings about a whole family. */
 export interface StoreReport {
   family(family: ServiceName | 'meta' | 'raft', range: string): VerifyReport
 }
@@ -32,21 +32,21 @@ export interface VerifiedRange {
   applied: AppliedState
 }
 
-/** What family `meta` tells of one range; null = no such record. */
+/** The records of one range found in the column family `meta`. A missing record is null. */
 interface RangeRecords {
   service: ServiceName
   id: string
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
-  /** A replica that waits for a state; what is there of one is worth nothing. */
+  /** Whether the replica is waiting for a snapshot. Any partial state is then ignored. */
   isNewcomer: boolean
   marks: Map<string, Mark>
   answers: { key: Uint8Array; stream: string; last: number }[]
 }
 
 /**
- * Reads everything that a store has on its disk, without serving it: the ranges' own records, then the services' keys
- * range by range. The engine must be at rest. Gives the ranges, by service and boundary.
+ * Verifies everything on a store's disk offline: first the range metadata, then each service's keys range by range.
+ * Nothing else may be using the engine. Returns the ranges, ordered by service and start key.
  */
 export function verifyStore(
   engine: Engine,
@@ -60,9 +60,9 @@ export function verifyStore(
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = engineReader(engine, service)
-    // Of what is replicated a store holds some ranges, another one the others.
+    // In a replicated cluster a store may hold only some of the ranges.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
-    checkTiles(ranges, reader, holdsAll && newcomersOf(records, service) === 0, report.family(service, ''))
+    checkTiles(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
     for (const { id, descriptor, applied } of ranges) {
       verifiers[service](new BoundedReader(reader, descriptor), descriptor, report.family(service, id))
       verified.push({ descriptor, applied })
@@ -79,7 +79,7 @@ function readMeta(engine: Engine, known: object, report: VerifyReport): Map<stri
   visitRecords(engineReader(engine, 'meta'), report, (key, value) => {
     const cut = key.indexOf(0)
     const service = Buffer.from(key.subarray(0, Math.max(0, cut))).toString() as ServiceName
-    demand(Object.hasOwn(known, service), 'It names no service')
+    demand(Object.hasOwn(known, service), 'The key names no known service')
     const { range, kind, rest } = recordOf(key, service)
     const name = `${service}\0${range}`
     let record = records.get(name)
@@ -121,49 +121,53 @@ function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, ki
       return
     }
     default:
-      throw new Error(`Its kind "${kind}" is not known`)
+      throw new Error(`Unknown record kind "${kind}"`)
   }
 }
 
-/** What one range's records say of each other. */
+/** Checks that one range's metadata records are consistent with each other. */
 function checkRecords({ service, id, descriptor, applied, marks, answers }: RangeRecords, report: VerifyReport): void {
   const key = descriptorKey(service, id)
   attempt(key, report, () => {
-    demand(descriptor !== null, 'The range has records and no descriptor')
+    demand(descriptor !== null, 'The range has records but no descriptor')
     demand(applied !== null, 'The range has no applied state')
-    demand(descriptor.id === id && descriptor.service === service, 'The descriptor is of another range')
-    demand(descriptor.epoch.version > 0 && descriptor.epoch.confVersion > 0, 'The epoch begins with 1')
+    demand(descriptor.id === id && descriptor.service === service, 'The descriptor belongs to another range')
+    demand(descriptor.epoch.version > 0 && descriptor.epoch.confVersion > 0, 'The epoch versions must be at least 1')
     demand(descriptor.replicas.length > 0, 'The range has no replica')
     const { start, end } = descriptor
     const isEmpty = start !== undefined && end !== undefined && compareBytes(start, end) >= 0
     demand(!isEmpty, 'The range ends before it begins')
   })
   for (const [stream, { number, nowMs }] of marks) {
-    if (stream === '' || number < 1) report.damage(key, `The mark of stream "${stream}" is at ${number}`)
+    if (stream === '' || number < 1) report.damage(key, `Stream "${stream}" with sequence number ${number} is invalid`)
     if (applied !== null && nowMs > applied.nowMs) {
-      report.damage(key, `The mark of stream "${stream}" is later than the last entry applied`)
+      report.damage(key, `Stream "${stream}" has a timestamp later than the last applied entry`)
     }
   }
   for (const { key: answersKey, stream, last } of answers) {
     const mark = marks.get(stream)
-    if (mark === undefined) report.damage(answersKey, 'Answers are kept of a stream that has no mark')
-    else if (last > mark.number) report.damage(answersKey, `Answers go to ${last}, the mark to ${mark.number}`)
+    if (mark === undefined) report.damage(answersKey, 'Responses are cached for an unknown stream')
+    else if (last > mark.number)
+      report.damage(
+        answersKey,
+        `Responses are cached up to command ${last}, but the last applied command is ${mark.number}`,
+      )
   }
 }
 
-function newcomersOf(records: ReadonlyMap<string, RangeRecords>, service: ServiceName): number {
+function countUninitialized(records: ReadonlyMap<string, RangeRecords>, service: ServiceName): number {
   return [...records.values()].filter((record) => record.service === service && record.isNewcomer).length
 }
 
-/** The ranges of a service cover each key once at most; `all`: exactly once. */
+/** Checks that a service's ranges do not overlap and, if `all` is set, that they cover the whole key space. */
 function checkTiles(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: VerifyReport): void {
   const first = ranges[0]
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // A node that never came so far as to serve has none, and nothing else.
+    // A node that has never served has no ranges, and then must have no data either.
     const cursor = reader.cursor()
-    if (cursor.next()) report.damage(cursor.key.slice(), 'There are records, and no range')
+    if (cursor.next()) report.damage(cursor.key.slice(), 'Found records, but no range')
     cursor.close()
     return
   }
@@ -176,7 +180,8 @@ function checkTiles(ranges: readonly VerifiedRange[], reader: Reader, all: boole
     const order = before.end === undefined ? 1 : compareBytes(before.end, after.start ?? new Uint8Array(0))
     if (all && order < 0)
       report.damage(after.start!, `No range holds the keys between "${before.id}" and "${after.id}"`)
-    if (order > 0) report.damage(after.start ?? null, `Both "${before.id}" and "${after.id}" hold keys from here on`)
+    if (order > 0)
+      report.damage(after.start ?? null, `Ranges "${before.id}" and "${after.id}" overlap from this key on`)
   }
 }
 

@@ -3,7 +3,7 @@ import type { RangeDescriptor, Reader } from '../../range/coprocessor.ts'
 import type { Service } from '../replica-set.ts'
 import type { RangeHost } from './replica.ts'
 
-/** Tells the service's observer what an entry has brought; its writes are readable. */
+/** Notifies the service's observer and the replica's watcher of an applied entry whose writes are readable. */
 export function tellObserver<Command, Response, Query, Answer, Effect>(
   outcome: Outcome<Response, Effect>,
   host: RangeHost<Command, Response, Query, Answer, Effect>,
@@ -15,7 +15,7 @@ export function tellObserver<Command, Response, Query, Answer, Effect>(
     service.observer.applied(descriptor, { index, nowMs, writes, effects, leader: host.group.leads, reader })
   }
   if (child !== null) openChild(child, descriptor, host.group.leads, service)
-  if (merged !== null) tellMerged(merged, descriptor, host.range.reader, service)
+  if (merged !== null) notifyMerged(merged, descriptor, host.range.reader, service)
   const { watcher } = host.group
   if (watcher === null) return
   if (child !== null) watcher.split?.(child.descriptor)
@@ -35,7 +35,7 @@ function openChild<Command, Response, Query, Answer, Effect>(
   else observer.opened(child.descriptor, reader)
 }
 
-function tellMerged<Command, Response, Query, Answer, Effect>(
+function notifyMerged<Command, Response, Query, Answer, Effect>(
   right: RangeDescriptor,
   left: RangeDescriptor,
   reader: Reader,

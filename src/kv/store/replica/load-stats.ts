@@ -2,37 +2,37 @@ import { compareBytes } from '../../engine/bytes.ts'
 import type { Bounds } from '../../engine/engine.ts'
 import { cutAt } from '../../range/boundary.ts'
 
-/** Keys remembered, and of so many commands one: the last few thousand commands at most. */
+/** Size of the key sample. One key is sampled per `COMMANDS_PER_KEY` commands, so it covers the last few thousand. */
 const KEYS_KEPT = 64
 const COMMANDS_PER_KEY = 32
-/** Fewer say nothing about where the load lies. */
+/** Minimum sample size for suggesting a split key. */
 const KEYS_MIN = 16
 
-/** What is asked of one range by clients, and about where. */
+/** Counts a range's requests and samples their keys, for load-based splitting. */
 export class Traffic {
-  /** Since the replica was opened. */
+  /** Commands accepted since the replica was opened. */
   commands = 0
   queries = 0
-  /** Commands that were not taken. */
+  /** Commands rejected. */
   refused = 0
   readonly #keys: Uint8Array[] = []
   #at = 0
   #until = COMMANDS_PER_KEY
 
-  /** `keys`: of these commands, one for each; none for the range's own. */
+  /** Records accepted commands. `keys` has one key per command, or is empty for the range's own commands. */
   noteCommands(count: number, keys: readonly Uint8Array[]): void {
     this.commands += count
     this.#until -= count
     if (this.#until > 0 || keys.length === 0) return
     this.#until = COMMANDS_PER_KEY
-    // A copy: it may be a view of all that came with it.
+    // Copy the key: it may be a view that keeps a whole network frame alive.
     this.#keys[this.#at] = new Uint8Array(keys[keys.length - 1]!)
     this.#at = (this.#at + 1) % KEYS_KEPT
   }
 
   /**
-   * A key that leaves about half of the commands on each side; null where that is not known, or where one key takes
-   * most of them. What a command names is never cut by it.
+   * Returns a split key with about half of the sampled commands on each side. Returns null if there are too few samples
+   * or one key dominates. The split never divides the data of a single command key.
    */
   middle({ start, end }: Bounds): Uint8Array | null {
     const inside = (key: Uint8Array) =>
@@ -40,7 +40,7 @@ export class Traffic {
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
     const middle = cutAt(keys[keys.length >>> 1]!)
-    // Where half of all lie on one key, a cut before it leaves them together.
+    // If half of the samples are the same key, splitting before it would not spread the load.
     return compareBytes(middle, keys[0]!) <= 0 ? null : middle
   }
 }

@@ -6,20 +6,21 @@ import type { Group } from './raft-group.ts'
 const NOTHING = () => {}
 
 /**
- * A majority has received the entries up to `index`: whoever waits for no more is told, but for those whose commands may
- * be refused when they are applied, since what is before them is missing, or changes the range. They wait for the answer.
+ * Sends early acknowledgements for the entries up to `index`, which a quorum has received in memory. Skips batches that
+ * might still be rejected when applied, because their predecessor is missing or an earlier entry changes the range.
+ * Those wait for the normal response.
  */
 export function tellReceived<Command, Response, Query, Answer, Effect>(
   { range, group }: { range: Range<Command, Response, Query, Answer, Effect>; group: Group },
-  underWay: ReadonlyMap<number, { proposal: Proposal<Command, Response> }>,
+  inFlight: ReadonlyMap<number, { proposal: Proposal<Command, Response> }>,
   index: number,
-  shows: Show[],
+  completions: Show[],
 ): void {
-  // What earlier leaders have left may be a split.
+  // Uncommitted entries from earlier terms could include a split.
   if (!group.established) return
-  /** Of each stream the last number that is on its way. */
+  /** The last sequence number in flight, by stream. */
   const before = new Map<string, number>()
-  for (const [at, { proposal }] of underWay) {
+  for (const [at, { proposal }] of inFlight) {
     if (at > index || proposal.type === 'act') return
     for (const taken of proposal.taken) {
       const { run, epochVersion } = taken.batch
@@ -28,7 +29,7 @@ export function tellReceived<Command, Response, Query, Answer, Effect>(
       before.set(stream, first + count - 1)
       if (!taken.early || range.check(epochVersion, []) !== null) continue
       taken.early = false
-      shows.push({ observe: NOTHING, answer: () => taken.answer(null, null) })
+      completions.push({ observe: NOTHING, answer: () => taken.answer(null, null) })
     }
   }
 }

@@ -1,58 +1,61 @@
 import type { Message, Persisted } from '../../raft/index.ts'
 import type { Gathered } from '../write-batch.ts'
 
-/** What follows when a batch has landed. */
-interface Landing {
-  /** The report, where log or hard state are in it. */
+/** The work to do when a batch has been written. */
+interface PendingPersist {
+  /** The report for Raft, if the batch contains log entries or hard state. */
   persisted: Persisted | null
-  /** Messages that speak of what is in it, or before. */
+  /** Raft messages that may be sent only once this batch and all earlier ones are durable. */
   promises: Message[]
-  /** The last entry whose effects are in it, or before. */
+  /** The last entry whose writes are in this batch or an earlier one. */
   applied: number
 }
 
-/** Batches on their way that hold something of one replica, and what it says to others once they are there. */
+/**
+ * Tracks one replica's writes in pending batches, and holds its Raft messages until the state they depend on is
+ * durable.
+ */
 export class Landings {
   readonly #send: (message: Message) => void
-  readonly #landed: (persisted: Persisted | null, applied: number) => void
-  /** The last write of log or hard state that has not landed. */
-  #lastWrite: Landing | null = null
+  readonly #onPersisted: (persisted: Persisted | null, applied: number) => void
+  /** The latest pending write of log entries or hard state. */
+  #lastWrite: PendingPersist | null = null
   #closed = false
 
   constructor(send: (message: Message) => void, landed: (persisted: Persisted | null, applied: number) => void) {
     this.#send = send
-    this.#landed = landed
+    this.#onPersisted = landed
   }
 
-  /** The next batch holds log or hard state, and so waits for the disk. */
+  /** Records that the next batch contains log entries or hard state, and so must be synced. */
   write(gathered: Gathered, persisted: Persisted, promises: readonly Message[], applied: number): void {
     gathered.sync = true
     this.#lastWrite = { persisted, promises: [...promises], applied }
-    this.#follow(gathered, this.#lastWrite)
+    this.#register(gathered, this.#lastWrite)
   }
 
-  /** The next batch holds the effects of entries up to `applied`, and nothing else: nobody is promised anything by it. */
+  /** Records that the next batch contains only the writes of entries up to `applied`, which need no sync. */
   effects(gathered: Gathered, applied: number): void {
-    this.#follow(gathered, { persisted: null, promises: [], applied })
+    this.#register(gathered, { persisted: null, promises: [], applied })
   }
 
-  /** What is promised speaks of nothing that is not written, or on its way. */
+  /** Sends messages after the latest pending log write completes, or immediately if there is none. */
   promise(promises: readonly Message[]): void {
     if (this.#lastWrite !== null) this.#lastWrite.promises.push(...promises)
     else for (const message of promises) this.#send(message)
   }
 
-  /** Nobody hears of what lands from now on. */
+  /** Ignores all batches that complete from now on. */
   close(): void {
     this.#closed = true
   }
 
-  #follow(gathered: Gathered, landing: Landing): void {
+  #register(gathered: Gathered, pending: PendingPersist): void {
     gathered.landings.push(() => {
-      if (this.#lastWrite === landing) this.#lastWrite = null
+      if (this.#lastWrite === pending) this.#lastWrite = null
       if (this.#closed) return
-      this.#landed(landing.persisted, landing.applied)
-      for (const message of landing.promises) this.#send(message)
+      this.#onPersisted(pending.persisted, pending.applied)
+      for (const message of pending.promises) this.#send(message)
     })
   }
 }

@@ -2,21 +2,23 @@ import type { BrokerError } from '../../../base/errors.ts'
 
 type Run = (error: BrokerError | null) => void
 
-/** Linearizable reads of one range that wait until this replica may answer them. */
+/** Holds a range's linearizable reads until the replica can serve them. */
 export class PendingReads {
   #reads: { index: number; run: Run }[] = []
 
-  /** Granted at `index`: answered once that is applied. */
+  /** Queues a read until its read index has been applied. */
   untilApplied(index: number, run: Run): void {
     this.#reads.push({ index, run })
   }
 
-  /** Came before a sole voter led: it knows everything when it is established. */
+  /** Queues a read until this single voter has become leader and committed an entry in its term. */
   untilEstablished(run: Run): void {
     this.#reads.push({ index: Number.POSITIVE_INFINITY, run })
   }
 
-  /** Runs what may be answered now; a halted range applies nothing any more, and says so to each. */
+  /**
+   * Runs the reads that are ready. On a halted range all reads run, so that each fails instead of waiting indefinitely.
+   */
   run(applied: number, established: boolean, halted: boolean): void {
     if (this.#reads.length === 0) return
     const waiting = this.#reads

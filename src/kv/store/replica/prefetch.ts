@@ -1,7 +1,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import type { Coprocessor } from '../../range/coprocessor.ts'
 
-/** Calls `read` when what the query scans is in memory; at once where the engine sees no need, or it scans nothing. */
+/** Calls `read` once the keys that the query scans are cached, or immediately if no prefetch is needed. */
 export function whenPrefetched<Query>(
   engine: Engine,
   { service, scanOf }: Pick<Coprocessor<never, unknown, Query, unknown, unknown>, 'service' | 'scanOf'>,
@@ -13,7 +13,7 @@ export function whenPrefetched<Query>(
     const scan = scanOf?.(query)
     fetched = scan && engine.prefetch?.(service, scan)
   } catch {
-    // A query that makes no sense is refused where it is read.
+    // An invalid query is rejected later, when it is executed.
   }
   if (fetched) void fetched.then(read)
   else read()

@@ -7,44 +7,47 @@ import type { Range } from '../../range/range.ts'
 import type { StoreLimits } from '../limits.ts'
 import type { Group } from './raft-group.ts'
 
-interface Taken<Command, Response> {
+interface ProposedBatch<Command, Response> {
   batch: CommandBatch<Command>
   answer: BatchAnswer<Response>
-  /** Somebody is to hear when a majority has received it. */
+  /** Whether the client wants an early acknowledgement when a quorum has received the entry. */
   early: boolean
 }
 
-/** An entry that was proposed here, and who waits for it. */
+/** An entry proposed by this replica, with the callbacks that wait for it. */
 export type Proposal<Command, Response> =
-  | { type: 'commands'; entry: Entry<Command>; taken: readonly Taken<Command, Response>[]; early: boolean }
+  | { type: 'commands'; entry: Entry<Command>; taken: readonly ProposedBatch<Command, Response>[]; early: boolean }
   | { type: 'act'; entry: Entry<Command>; answer: (error: Error | null) => void }
 
-/** An entry that was applied, until it is shown. */
+/** An applied entry whose observers and clients have not been notified yet. */
 export interface Applied<Command, Response, Effect> {
   outcome: Outcome<Response, Effect>
   committed: boolean
-  /** Its writes must be in the engine before anybody is told. */
+  /** Whether its writes must be in the engine before the notifications are sent. */
   waits: boolean
   proposal: Proposal<Command, Response> | null
 }
 
 type Queued<Command, Response> =
   | { type: 'commands'; batch: CommandBatch<Command>; answer: BatchAnswer<Response> }
-  | Act<Command>
+  | AdminOperation<Command>
 
-/** Something that is done to the range as a whole. */
-interface Act<Command> {
+/** A queued split or merge step. */
+interface AdminOperation<Command> {
   type: 'act'
-  /** The entry; throws where it cannot be proposed now. */
+  /** Builds the entry. Throws if it cannot be proposed now. */
   make: (nowMs: number) => Entry<Command>
   answer: (error: Error | null) => void
 }
 
-/** An entry of so many commands, or bytes, gains little by waiting for more. */
-const AMPLE_COMMANDS = 256
-const AMPLE_BYTES = 256 * 1024
+/** An entry with this many commands (or `FULL_BYTES` bytes) gains little from waiting for more. */
+const FULL_COMMANDS = 256
+const FULL_BYTES = 256 * 1024
 
-/** Commands of one range on their way: they wait here, become entries, and are counted until they are answered. */
+/**
+ * The proposal queue of one range. It batches commands into entries and counts them against the limits until they
+ * complete.
+ */
 export class Proposals<Command, Response, Query, Answer, Effect> {
   readonly #range: Range<Command, Response, Query, Answer, Effect>
   readonly #limits: StoreLimits
@@ -52,9 +55,12 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   readonly #queue = new Fifo<Queued<Command, Response>>()
   #commands = 0
   #bytes = 0
-  /** Of what is queued: commands, their bytes, and batches that are answered before they are on a disk. */
+  /** Totals for the queue: commands, bytes, and batches that want an early acknowledgement. */
   #waiting = { commands: 0, bytes: 0, early: 0 }
-  /** The time at which queued work was found to be due, ms since 1970: no entry says an earlier one. */
+  /**
+   * When the queued scheduled commands were found to be due, in ms since 1970. Their entry must not have an earlier
+   * timestamp.
+   */
   #dueMs = Number.NEGATIVE_INFINITY
 
   constructor(range: Range<Command, Response, Query, Answer, Effect>, limits: StoreLimits, group: Group) {
@@ -67,29 +73,29 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     return this.#queue.length
   }
 
-  /** Enough is queued for an entry. */
+  /** Whether enough is queued to fill an entry. */
   get ample(): boolean {
-    return this.#waiting.commands >= AMPLE_COMMANDS || this.#waiting.bytes >= AMPLE_BYTES
+    return this.#waiting.commands >= FULL_COMMANDS || this.#waiting.bytes >= FULL_BYTES
   }
 
-  /** Somebody in the queue waits only until a majority has received its commands. */
+  /** Whether a queued batch wants an acknowledgement as soon as a quorum has received it in memory. */
   get hurried(): boolean {
     return this.#waiting.early > 0
   }
 
-  /** Commands and bytes that are not answered. */
+  /** Commands and bytes that are queued or in flight. */
   get load(): { commands: number; bytes: number } {
     return { commands: this.#commands, bytes: this.#bytes }
   }
 
-  /** Why the batch is not taken; null where it is. */
+  /** Queues a client batch. Returns an error if it is rejected, and otherwise null. */
   push(batch: CommandBatch<Command>, answer: BatchAnswer<Response>): BrokerError | null {
     const error = this.#range.check(batch.epochVersion, batch.keys)
     if (error !== null) return error
     const { commandsMax, bytesMax } = this.#limits
     const bytes = this.#bytes + batch.bytes
     if (this.#commands > 0 && (this.#commands + batch.run.count > commandsMax || bytes > bytesMax)) {
-      const message = `Cannot take commands for range "${batch.range}": ${this.#commands} with ${this.#bytes} bytes are under way`
+      const message = `Range "${batch.range}" is overloaded: ${this.#commands} commands (${this.#bytes} bytes) are pending`
       return new BrokerError('OVERLOADED', message)
     }
     this.#push(batch, answer)
@@ -97,8 +103,8 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   /**
-   * The range's own work, which is never refused. It was due at `nowMs`, and still is where the clock is set back while it
-   * waits.
+   * Queues the range's scheduled commands, ignoring the limits. They were due at `nowMs` and stay due even if the clock
+   * is set back.
    */
   pushOwn(batch: CommandBatch<Command>, answer: BatchAnswer<Response>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
@@ -109,16 +115,16 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     this.#queue.push({ type: 'act', make, answer })
   }
 
-  /** The next entry of what is queued; null where there is nothing left. */
+  /** Builds the next entry from the queue. Returns null if the queue is empty. */
   next(nowMs: number): Proposal<Command, Response> | null {
     while (this.#queue.length > 0) {
-      const proposal = this.#queue.peek()!.type === 'act' ? this.#nextAct(nowMs) : this.#nextCommands(nowMs)
+      const proposal = this.#queue.peek()!.type === 'act' ? this.#nextAdminEntry(nowMs) : this.#nextCommands(nowMs)
       if (proposal !== null) return proposal
     }
     return null
   }
 
-  /** What it asked for is done. Whoever watches the replica may hold the answer back. */
+  /** Sends the responses for an applied proposal. The replica's watcher may delay them. */
   answer(proposal: Proposal<Command, Response>, outcome: Outcome<Response, Effect>): void {
     const { watcher } = this.#group
     if (watcher?.answers === undefined || proposal.type === 'act') return this.#answer(proposal, outcome)
@@ -145,7 +151,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     this.#dueMs = Number.NEGATIVE_INFINITY
   }
 
-  /** The replica is served no more. */
+  /** Fails all queued proposals and notifies the watcher that the replica is closed. */
   close(error: BrokerError): void {
     this.failQueued(error)
     this.#group.watcher?.closed()
@@ -173,7 +179,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
     if (early) this.#waiting.early += sign
   }
 
-  #nextAct(nowMs: number): Proposal<Command, Response> | null {
+  #nextAdminEntry(nowMs: number): Proposal<Command, Response> | null {
     const queued = this.#queue.shift()
     if (queued?.type !== 'act') return null
     try {
@@ -185,7 +191,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 
   #nextCommands(nowMs: number): Proposal<Command, Response> | null {
-    const taken: Taken<Command, Response>[] = []
+    const taken: ProposedBatch<Command, Response>[] = []
     let count = 0
     let bytes = 0
     for (let head = this.#queue.peek(); head?.type === 'commands'; head = this.#queue.peek()) {
@@ -195,7 +201,7 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
       if (full && count > 0) break
       this.#queue.shift()
       this.#countWaiting(batch, -1)
-      // It waited: the boundary may be another one by now, the range may be halted.
+      // Check again: the range may have been split, merged or halted while the batch was queued.
       const error = this.#range.check(batch.epochVersion, batch.keys)
       if (error !== null) {
         this.#release(batch)
@@ -219,8 +225,8 @@ export class Proposals<Command, Response, Query, Answer, Effect> {
   }
 }
 
-/** By loops: `flatMap` takes 0.15 us for each command. */
-function commandsOf<Command, Response>(taken: readonly Taken<Command, Response>[]): readonly Command[] {
+/** Concatenates the commands with loops, because `flatMap` costs 0.15 us per command. */
+function commandsOf<Command, Response>(taken: readonly ProposedBatch<Command, Response>[]): readonly Command[] {
   if (taken.length === 1) return taken[0]!.batch.commands
   const commands: Command[] = []
   for (const { batch } of taken) for (const command of batch.commands) commands.push(command)

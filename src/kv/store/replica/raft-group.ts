@@ -24,7 +24,7 @@ export interface GroupOptions {
   replicas: readonly Replica[]
   log: RangeLog
   config: ConfState
-  /** No replica has had this number, or a higher one. */
+  /** The lowest replica id that has never been used. */
   nextReplica: number
   /** See {@link RaftOptions.emptiedFor}. */
   emptiedFor?: { index: number; term: number } | null
@@ -35,31 +35,34 @@ export interface GroupOptions {
 }
 
 const NO_WRITES: Write[] = []
-/** While a state is sent, and what comes meanwhile, the log may be so much longer. */
+/** Multiplier for the log size limit while a follower receives a snapshot and catches up after it. */
 const SENDING_LOG_FACTOR = 4
 
-/** What every replica has goes when it is so small a part of {@link StoreLimits.logBytesGroup}: 256 KiB by default. */
+/**
+ * Entries that all replicas have are compacted once they exceed {@link StoreLimits.logBytesGroup} divided by this (256
+ * KiB by default).
+ */
 const SPARE_PART = 64
 
-/** What became of a request: the entry's place, or why there is none. */
+/** The result of a Raft request: a proposal's log position, a read index, or the reason for rejection. */
 export type Asked =
   | { type: 'accepted'; index: number; term: number }
   | { type: 'granted'; index: number }
   | { type: 'refused'; code: ErrorCode; message: string }
 
-/** This store's part in the group of one range: the Raft machine, its log, and where the others are. */
+/** The local member of a range's Raft group: the Raft state machine, its log, and the store of each peer. */
 export class Group {
   readonly replica: number
   readonly log: RangeLog
   nextReplica: number
-  /** Somebody sent it a message since this was last set to false. */
+  /** Set whenever a message arrives. The stale replica check clears it. */
   heard = false
-  /** Hears what becomes of the group. */
+  /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
   readonly #stores = new Map<number, string>()
-  readonly #asked = new Map<number, (asked: Asked) => void>()
-  /** Where nobody follows: what {@link take} gave, and {@link write} will write. */
+  readonly #pendingRequests = new Map<number, (asked: Asked) => void>()
+  /** For a single replica: the Ready returned by {@link take} whose entries {@link write} has yet to append. */
   #unwritten: Ready | null = null
   #config: ConfState
   #contexts = 0
@@ -67,10 +70,13 @@ export class Group {
   #term: number
   #leader: number | null = null
   #established = false
-  /** Every replica has the log up to here, as far as known; and up to here the others were told so. */
-  #everywhere = 0
-  #toldEverywhere = 0
-  /** Why the group must not sleep. */
+  /**
+   * The highest index that all replicas are known to have. The next field is the highest such index announced to
+   * followers.
+   */
+  #replicatedIndex = 0
+  #announcedIndex = 0
+  /** The reasons why the group must not quiesce. */
   readonly #awake = new Set<string>()
 
   constructor(options: GroupOptions) {
@@ -101,18 +107,18 @@ export class Group {
     return this.#term
   }
 
-  /** It leads, and knows all that the leaders before it have committed. */
+  /** Whether this replica leads and has committed an entry in its term, so that it knows all earlier commits. */
   get established(): boolean {
     return this.#established
   }
 
-  /** The only voter: what it has written is committed. */
+  /** Whether this replica is the only voter, so that persisting an entry commits it. */
   get sole(): boolean {
     const { voters, outgoing } = this.#config
     return voters.length === 1 && voters[0] === this.replica && outgoing.length === 0
   }
 
-  /** Sole, and nobody follows: there is nothing to send, and nobody to hear from. */
+  /** Whether this is the only replica, without even learners, so that it exchanges no messages. */
   get alone(): boolean {
     return this.sole && this.#config.learners.length === 0
   }
@@ -121,7 +127,7 @@ export class Group {
     return this.#raft.quiescent
   }
 
-  /** Where the leader is, as far as known. */
+  /** The leader's store, or null if unknown. */
   get leaderStore(): string | null {
     return this.#leader === null ? null : (this.#stores.get(this.#leader) ?? null)
   }
@@ -130,16 +136,19 @@ export class Group {
     return this.#stores.get(replica)
   }
 
-  /** Places are only added: whoever was removed may still be told so. */
+  /**
+   * Records the stores of replicas. Entries are never deleted, because a removed replica may still have to be told of
+   * its removal.
+   */
   learnPlaces(places: readonly { replica: number; store: string }[]): void {
     for (const { replica, store } of places) {
       this.#stores.set(replica, store)
-      // Whoever proposed the change knew it; whoever leads next must know it too.
+      // Every replica tracks the used ids, because any of them may become leader.
       this.nextReplica = Math.max(this.nextReplica, replica + 1)
     }
   }
 
-  /** Where a message came from is where its sender is, also before this replica knows the group. */
+  /** Records an incoming message and its sender's store, which an uninitialized replica may not know yet. */
   heardFrom(replica: number, store: string): void {
     this.heard = true
     if (!this.#stores.has(replica)) this.#stores.set(replica, store)
@@ -149,14 +158,14 @@ export class Group {
     this.#raft.step(input)
   }
 
-  /** The store may be dead: where the leader is there, another one is looked for soon. True where it is. */
+  /** Hints that `store` may be dead. If the leader is there, starts an early election and returns true. */
   suspect(store: string): boolean {
     if (this.#leader === null || this.leads || this.leaderStore !== store) return false
     this.#raft.step({ type: 'suspect', id: this.#leader })
     return true
   }
 
-  /** Nobody else could lead, so a sole voter waits for no timeout; true where it has just asked itself. */
+  /** Campaigns immediately if this replica is the only voter and not yet leader. Returns true if it did. */
   elect(): boolean {
     if (!this.sole || this.#role !== 'follower') return false
     this.#raft.step({ type: 'campaign' })
@@ -164,8 +173,8 @@ export class Group {
   }
 
   /**
-   * `asked` is called from within {@link take}; a handover is granted when this replica leads no more, and refused
-   * where the other one does not take over in time.
+   * Submits a request to Raft. The callback runs during {@link take}. A leadership transfer is granted when this
+   * replica steps down, and refused if the target does not take over in time.
    */
   ask(
     request:
@@ -176,21 +185,22 @@ export class Group {
     asked: (asked: Asked) => void,
   ): void {
     const context = ++this.#contexts
-    this.#asked.set(context, asked)
+    this.#pendingRequests.set(context, asked)
     this.#raft.step({ context, ...request } as Input)
   }
 
-  /** Somebody is to hear of the commit index alone. */
+  /** Whether this leader has a new commit index to broadcast. */
   get hasNews(): boolean {
     return this.leads && this.#raft.hasNews
   }
 
   /**
-   * Takes what is pending. Entries and hard state go to `writes`, or wait for {@link write}; whoever asked has an answer afterwards. `keepsNews`: see
+   * Takes Raft's pending output and completes the requests that it resolves. Entries and hard state are appended to
+   * `writes`, or for a single replica are left for {@link write}. For `deferCommitBroadcast`, see
    * {@link RaftNode.ready}.
    */
-  take(writes: Write[], keepsNews = false): Ready {
-    const ready = this.#raft.ready(keepsNews)
+  take(writes: Write[], deferCommitBroadcast = false): Ready {
+    const ready = this.#raft.ready(deferCommitBroadcast)
     if (ready.entries.length > 0 && this.alone) this.#unwritten = ready
     else if (ready.hardState !== null) writes.push(...this.log.append(ready.entries, ready.hardState))
     if (ready.leadership !== null) {
@@ -201,18 +211,18 @@ export class Group {
       this.#leader = leader
       this.watcher?.ledBy()
     }
-    for (const { context, index, term } of ready.accepted) this.#answer(context, { type: 'accepted', index, term })
-    for (const { context, code, message } of ready.refused) this.#answer(context, { type: 'refused', code, message })
-    for (const { context, index } of ready.reads) this.#answer(context, { type: 'granted', index })
-    if (!this.leads && this.#asked.size > 0) {
-      for (const context of [...this.#asked.keys()]) this.#answer(context, { type: 'granted', index: 0 })
+    for (const { context, index, term } of ready.accepted) this.#complete(context, { type: 'accepted', index, term })
+    for (const { context, code, message } of ready.refused) this.#complete(context, { type: 'refused', code, message })
+    for (const { context, index } of ready.reads) this.#complete(context, { type: 'granted', index })
+    if (!this.leads && this.#pendingRequests.size > 0) {
+      for (const context of [...this.#pendingRequests.keys()]) this.#complete(context, { type: 'granted', index: 0 })
     }
     return ready
   }
 
   /**
-   * Writes what {@link take} has put off. The effects of entries up to `applied` are in the same batch, or before: where
-   * nobody follows those entries are of no use then.
+   * Appends the log writes that {@link take} deferred. If the results of all those entries (up to `applied`) are in the
+   * same batch or an earlier one, the entries are not written at all, because no other replica needs them.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -222,7 +232,9 @@ export class Group {
     writes.push(...(settles ? this.log.settle(entries, hardState!) : this.log.append(entries, hardState)))
   }
 
-  /** The host goes through committed entries in order: a leader's first own one settles what was before. */
+  /**
+   * Must be called for each committed entry, in order. The first entry of a leader's own term establishes that leader.
+   */
   committed(entry: Entry): void {
     if (!this.#established && this.leads && entry.term === this.#term) {
       this.#established = true
@@ -237,49 +249,53 @@ export class Group {
   }
 
   /**
-   * Shortens the log, where it is worth it: what is up to `landed` is in the engine with its effects.
+   * Returns the writes that compact the log, if enough can be dropped. Entries up to `persistedIndex` have their
+   * results in the engine.
    *
-   * What every replica has goes soon, mostly before the engine has put it into a file and merged that: those were a third of all
-   * bytes written (bench: `cluster offline-acks`).
+   * Entries that all replicas have are deleted early, usually before the engine flushes them to a file. Otherwise they
+   * make up a third of all bytes written (bench: `cluster offline-acks`).
    */
-  compact(landed: number, limits: StoreLimits): Write[] {
+  compact(persistedIndex: number, limits: StoreLimits): Write[] {
     const { log } = this
     const { logBytesGroup, logBytesMax } = limits
-    log.landed(landed)
-    // Not for every entry, but for many at once.
+    log.landed(persistedIndex)
+    // Compact in bulk, not after every entry.
     if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
-    if (this.leads) this.learnEverywhere(this.neededFrom(landed))
-    const spare = Math.min(landed, this.#everywhere)
+    if (this.leads) this.learnEverywhere(this.neededFrom(persistedIndex))
+    const spare = Math.min(persistedIndex, this.#replicatedIndex)
     if (log.bytesUpTo(spare) > logBytesGroup / SPARE_PART) return log.compact(spare, 0)
     if (log.bytes <= 2 * logBytesGroup) return NO_WRITES
-    const most = this.#sendsState ? logBytesMax * SENDING_LOG_FACTOR : logBytesMax
-    return log.compact(log.bytes > most ? landed : this.neededFrom(landed), logBytesGroup)
+    const most = this.#isSendingSnapshot ? logBytesMax * SENDING_LOG_FACTOR : logBytesMax
+    return log.compact(log.bytes > most ? persistedIndex : this.neededFrom(persistedIndex), logBytesGroup)
   }
 
-  /** Every replica has the log up to `index`: whoever leads next will not need it either. */
+  /** Records that every replica has the log up to `index`, so no future leader will need those entries. */
   learnEverywhere(index: number): void {
-    this.#everywhere = Math.max(this.#everywhere, index)
+    this.#replicatedIndex = Math.max(this.#replicatedIndex, index)
   }
 
-  /** What a leader has to tell the others for {@link learnEverywhere}, once; 0: nothing. */
+  /** Returns the index that a leader should announce for {@link learnEverywhere}, or 0 if there is nothing new. */
   takeEverywhere(): number {
-    const index = Math.min(this.#everywhere, this.log.firstIndex() - 1)
-    if (!this.leads || index <= this.#toldEverywhere) return 0
-    return (this.#toldEverywhere = index)
+    const index = Math.min(this.#replicatedIndex, this.log.firstIndex() - 1)
+    if (!this.leads || index <= this.#announcedIndex) return 0
+    return (this.#announcedIndex = index)
   }
 
-  /** The log up to here is needed no more, of what is up to `landed`. */
-  neededFrom(landed: number): number {
-    let index = landed
-    // Who is sent a snapshot goes on behind it, however long that takes: else it would be sent the next one, for ever.
+  /** Returns the highest index, at most `persistedIndex`, up to which no follower needs the log. */
+  neededFrom(persistedIndex: number): number {
+    let index = persistedIndex
+    // Keep the entries after a snapshot in flight. Otherwise its recipient could need one snapshot after another.
     for (const { state, match, snapshotIndex } of this.#raft.peers()) {
       index = Math.min(index, state === 'snapshot' ? snapshotIndex : match)
     }
     return index
   }
 
-  /** Somebody is sent a snapshot, or what came while that was on its way: without it the next one would have to follow. */
-  get #sendsState(): boolean {
+  /**
+   * Whether a follower is receiving a snapshot or catching up after one. Compacting the log could force another
+   * snapshot.
+   */
+  get #isSendingSnapshot(): boolean {
     return this.#raft.peers().some(({ state, catchesUp, active }) => state === 'snapshot' || (catchesUp && active))
   }
 
@@ -287,26 +303,29 @@ export class Group {
     this.#raft.step(report)
   }
 
-  /** Whether a snapshot of a leader of `term` would bring anything. */
+  /** Whether this replica needs the snapshot offered by the leader of `term`. */
   wants(snapshot: SnapshotMeta, term: number): boolean {
     return this.#raft.wants(snapshot, term)
   }
 
-  /** Whether replica `id` was in the group once, and is not any more. */
+  /** Whether replica `id` was once a member of the group and has been removed. */
   isGone(id: number): boolean {
     const { voters, outgoing, learners, learnersNext } = this.#config
     if (id >= this.nextReplica || voters.length === 0) return false
     return ![voters, outgoing, learners, learnersNext].some((ids) => ids.includes(id))
   }
 
-  /** What is on every disk is committed, as a merge's commit tells. */
+  /**
+   * Marks the log as committed up to `index`. A merge commit proves this for the right range, as all its replicas have
+   * those entries.
+   */
   learnCommitted(index: number, term: number): void {
     this.#raft.step({ type: 'committed', index, term })
   }
 
   /**
-   * While something is under way that the group's leader must bring to its end, its death must be noticed; and leases run
-   * only while its heart beats.
+   * Prevents or allows quiescing. A group must keep sending heartbeats during a merge, so that a leader failure is
+   * detected, and while leases are outstanding, because heartbeats renew them.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return
@@ -323,9 +342,9 @@ export class Group {
     return this.#raft.peers()
   }
 
-  #answer(context: number, asked: Asked): void {
-    const answer = this.#asked.get(context)
-    this.#asked.delete(context)
+  #complete(context: number, asked: Asked): void {
+    const answer = this.#pendingRequests.get(context)
+    this.#pendingRequests.delete(context)
     answer?.(asked)
   }
 }

@@ -5,12 +5,12 @@ import { decodeDescriptor, encodeDescriptor } from '../../range/schema.ts'
 import { ByteReader, ByteWriter, numberedKey } from '../../range/wire.ts'
 
 /**
- * The log of a range, in family `raft`:
+ * Key layout of the Raft logs, in the column family `raft`:
  *
  *     rangeId 0x00 'e' index u64 BE   -> entry
- *     rangeId 0x00 's'                -> hard state, and where the log was compacted to
- *     rangeId 0x00 'g'                -> the highest number of a replica that was here and is gone for ever, or what the range became a part of
- *     0x00 'g'                        -> as if of a range: this disk has lost writes once, nobody knows which
+ *     rangeId 0x00 's'                -> hard state and compaction point
+ *     rangeId 0x00 'g'                -> tombstone: highest destroyed replica id, and the range it was merged into
+ *     0x00 'g'                        -> marker: this disk has lost an unknown set of writes at some time
  */
 const encoder = new TextEncoder()
 const TYPES = ['command', 'config', 'empty'] as const
@@ -37,7 +37,7 @@ export function entryKey(range: string, index: number): Uint8Array {
   return numberedKey(Buffer.from(`${range}\0e`), index)
 }
 
-/** Null where the key is not an entry's. */
+/** Returns the log index in an entry key, or null for any other key. */
 export function indexOf(key: Uint8Array): number | null {
   const at = key.length - INDEX_BYTES
   if (at < 2 || key[at - 1] !== ENTRY_MARK || key.indexOf(0) !== at - 2) return null
@@ -84,8 +84,7 @@ export function decodeLogEntry(index: number, bytes: Uint8Array): Entry {
   expectFormat(reader.u8())
   const term = reader.varint()
   const type = TYPES[reader.u8()]
-  if (type === undefined)
-    throw new BrokerError('STORAGE_FAILED', `Cannot read log entry ${index}: its type is not known`)
+  if (type === undefined) throw new BrokerError('STORAGE_FAILED', `Cannot read log entry ${index}: unknown entry type`)
   const change = type === 'config' ? decodeChange(reader) : null
   const data = reader.bytes()
   reader.end()
@@ -107,26 +106,29 @@ function decodeChange(reader: ByteReader): ConfigChange {
   for (let left = reader.varint(); left > 0; left--) {
     const type = MEMBERS[reader.u8()]
     if (type === undefined)
-      throw new BrokerError('STORAGE_FAILED', 'Cannot read a change of the replicas: its kind is not known')
+      throw new BrokerError('STORAGE_FAILED', 'Cannot read a configuration change: unknown member change type')
     members.push({ type, id: reader.varint() })
   }
   if (leave === undefined)
-    throw new BrokerError('STORAGE_FAILED', 'Cannot read a change of the replicas: its kind is not known')
+    throw new BrokerError('STORAGE_FAILED', 'Cannot read a configuration change: unknown joint consensus mode')
   return { members, leave }
 }
 
 function expectFormat(format: number): void {
   if (format === FORMAT) return
-  throw new BrokerError('STORAGE_FAILED', `Cannot read a log of format ${format}: it is not known here`)
+  throw new BrokerError('STORAGE_FAILED', `Cannot read the Raft log: unsupported format ${format}`)
 }
 
-/** Where a replica is. */
+/** Maps a replica id to its store. */
 export interface Place {
   replica: number
   store: string
 }
 
-/** The configuration of a group, in family `meta` beside its descriptor. No replica has had a number from `next` on. */
+/**
+ * Encodes a group's configuration, which is stored in `meta` next to the descriptor. `next` is the lowest unused
+ * replica id.
+ */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
   const { voters, outgoing, learners, learnersNext, autoLeave } = config
   const writer = new ByteWriter(64)
@@ -156,7 +158,10 @@ export function goneKey(range: string): Uint8Array {
 
 export const LOSS_KEY = goneKey('')
 
-/** The range became a part of `into`, of that version: no replica of it comes here again, whatever its number. */
+/**
+ * Records that a range was merged into the range `into` at boundary version `version`. No replica of it may be created
+ * again.
+ */
 export interface Absorption {
   into: string
   version: number
@@ -185,12 +190,12 @@ export function decodeGone(bytes: Uint8Array): Gone {
   return { replica, absorption }
 }
 
-/** A replica that waits for its first state, or for another one in place of what it had; in family `meta`. */
+/** The `meta` record of an uninitialized replica, which is waiting for a snapshot. */
 export interface NewcomerRecord {
   replica: number
   /** See {@link RaftOptions.emptiedFor}. */
   emptiedFor: { index: number; term: number } | null
-  /** As it was told, or as it was before. */
+  /** The descriptor received from another store, or the one known when the replica was cleared. */
   descriptor: RangeDescriptor
 }
 
@@ -214,7 +219,7 @@ export function decodeNewcomer(bytes: Uint8Array): NewcomerRecord {
   return { replica, emptiedFor: emptiedFor.index === 0 ? null : emptiedFor, descriptor }
 }
 
-/** What a `config` entry carries for the range: where the replicas are that it brings in. */
+/** Encodes the payload of a `config` entry: the stores of the replicas that it adds. */
 export function encodePlaces(places: readonly Place[]): Uint8Array {
   const writer = new ByteWriter(64)
   writer.varint(places.length)
@@ -225,7 +230,7 @@ export function encodePlaces(places: readonly Place[]): Uint8Array {
   return writer.finish()
 }
 
-/** Of an entry by which a leader leaves a joint configuration: no bytes, no places. */
+/** Decodes the payload of a `config` entry. It is empty in the entry that leaves a joint configuration. */
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []
   const reader = new ByteReader(bytes)

@@ -21,7 +21,7 @@ import {
   stateKey,
 } from './raft-schema.ts'
 
-/** Of entries that wait in memory to be applied; older ones are read back from the disk. */
+/** Size limit of the in-memory entry cache. Older entries are read back from disk. */
 const CACHE_BYTES_MAX = 4 * 1024 * 1024
 
 interface TermRun {
@@ -31,31 +31,33 @@ interface TermRun {
 }
 
 /**
- * The log of one range: its entries in family `raft`, the newest ones in memory too.
+ * The Raft log of one range. Entries are stored in the column family `raft`, and the newest are also cached in memory.
  *
- *     append, compact -> writes for the store's batch;  the view in memory follows at once
- *
- * The disk never has more than this view shows but by the batch under way, and log and data go in one batch, so that
- * they cannot disagree after a crash. Where the entries are of no use behind that batch, only the data go.
+ * Methods such as `append` and `compact` update the in-memory view immediately and return writes for the store's next
+ * batch, so the disk lags the view only by pending batches. Log and data writes share one atomic batch and cannot
+ * disagree after a crash. Entries that are not needed after that batch are never written; see {@link settle}.
  */
 export class RangeLog implements LogStorage {
   readonly #engine: Engine
   readonly #range: string
   readonly #stateKey: Uint8Array
-  /** Everything up to here was compacted away. */
+  /** The last entry removed by compaction. */
   #compacted: { index: number; term: number }
   #lastIndex: number
-  /** By first index, ascending; the first one covers `#compacted.index`. */
+  /** The terms in the log, sorted by first index. The first element covers `#compacted.index`. */
   #terms: TermRun[]
   #bytes = 0
-  /** Bytes of each entry kept, from the first. */
+  /** The size of each retained entry, oldest first. */
   #sizes: number[] = []
   #cache: Entry[] = []
   #cacheBytes = 0
-  /** Entries of the view up to here are not on disk, nor will be: see {@link settle}. */
+  /** Entries up to this one exist only in memory and will never be written; see {@link settle}. */
   #settled = { index: 0, term: 0 }
   #state: HardState
-  /** Where others may need entries, they are kept in memory until their effects have landed; else until they were read once. */
+  /**
+   * If true (the range has other replicas), entries stay cached until their results are written. Otherwise they are
+   * evicted on first read.
+   */
   cached = false
 
   private constructor(engine: Engine, range: string, compacted: { index: number; term: number }, state: HardState) {
@@ -68,14 +70,14 @@ export class RangeLog implements LogStorage {
     this.#state = state
   }
 
-  /** The log that a range begins with: a state at `index`, and no entry. */
+  /** Creates the empty log of a range whose initial state is at `index`. */
   static begin(engine: Engine, range: string, index: number, term: number): { log: RangeLog; writes: Write[] } {
     const state: HardState = { term, vote: null, commit: index }
     const log = new RangeLog(engine, range, { index, term }, state)
     return { log, writes: [log.#stateWrite()] }
   }
 
-  /** The log as it is on disk; null where there is none. */
+  /** Loads a log from disk. Returns null if there is none. */
   static open(engine: Engine, range: string): RangeLog | null {
     const bytes = engine.get('raft', stateKey(range))
     if (bytes === undefined) return null
@@ -89,19 +91,19 @@ export class RangeLog implements LogStorage {
     return this.#state
   }
 
-  /** Of the entries kept. */
+  /** Total size of the retained entries. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Of those up to `index`. */
+  /** Returns the size of the retained entries up to `index`. */
   bytesUpTo(index: number): number {
     let bytes = 0
     for (let i = Math.min(index, this.#lastIndex) - this.firstIndex(); i >= 0; i--) bytes += this.#sizes[i]!
     return bytes
   }
 
-  /** What a replica could begin with that knows nothing: see {@link LogStorage.snapshot}. */
+  /** Supplies the metadata for {@link LogStorage.snapshot}. Set by the replica. */
   snapshotMeta: () => SnapshotMeta | null = () => null
 
   firstIndex(): number {
@@ -124,7 +126,7 @@ export class RangeLog implements LogStorage {
     const first = this.#cache[0]?.index ?? this.#lastIndex + 1
     if (lo < first) return this.#fromDisk(lo, hi, bytesMax)
     const found = this.#fromCache(lo - first, hi - first, bytesMax)
-    if (!this.cached) this.#forget(found.length + lo - first)
+    if (!this.cached) this.#evict(found.length + lo - first)
     return found
   }
 
@@ -132,7 +134,7 @@ export class RangeLog implements LogStorage {
     return this.snapshotMeta()
   }
 
-  /** Writes `entries`; what was from the first one's index on is replaced. */
+  /** Appends `entries`, replacing any existing entries from the first one's index onwards. */
   append(entries: readonly Entry[], hardState: HardState | null): Write[] {
     const writes = this.#extend(entries)
     for (const entry of entries) {
@@ -146,8 +148,8 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Takes `entries` into the view only. The effects of all that the log has are in the same batch, or before, and nobody
-   * else wants it: so the disk's log ends where the state begins.
+   * Appends `entries` in memory only, and stores the log as fully compacted. Valid only if the results of all entries
+   * are in the same batch or an earlier one, and no other replica needs them.
    */
   settle(entries: readonly Entry[], hardState: HardState): Write[] {
     const writes: Write[] = []
@@ -162,11 +164,11 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * The effects of entries up to `index` have landed. They leave the memory, where each holds on to all that came in one frame with
-   * it; those that were settled leave the view too.
+   * Called when the results of entries up to `index` are in the engine. Evicts those entries from the cache, where each
+   * keeps its whole network frame alive, and drops memory-only entries from the log.
    */
   landed(index: number): void {
-    if (this.cached) this.#forgetUpTo(index)
+    if (this.cached) this.#evictUpTo(index)
     const to = Math.min(index, this.#settled.index)
     const count = to - this.#compacted.index
     if (count <= 0) return
@@ -175,7 +177,7 @@ export class RangeLog implements LogStorage {
     this.#compactedTo(to)
   }
 
-  /** Drops old entries up to `index` until `keptBytes` are left. */
+  /** Drops the oldest entries, at most up to `index`, until no more than `keptBytes` remain. */
   compact(index: number, keptBytes: number): Write[] {
     const writes: Write[] = []
     let to = this.#compacted.index
@@ -191,7 +193,7 @@ export class RangeLog implements LogStorage {
     return writes
   }
 
-  /** Forgets everything: the state is now the one at `index`. */
+  /** Discards all entries and restarts the log after `index`. */
   restart(index: number, term: number, hardState: HardState): Write[] {
     const writes = this.#truncate(this.firstIndex())
     this.#compacted = { index, term }
@@ -203,7 +205,7 @@ export class RangeLog implements LogStorage {
     return writes
   }
 
-  /** Everything that the disk has of this log. */
+  /** Returns the writes that delete the whole log. */
   remove(): Write[] {
     const prefix = logPrefix(this.#range)
     return [{ type: 'deleteRange', start: prefix, end: afterPrefix(prefix)! }]
@@ -218,7 +220,7 @@ export class RangeLog implements LogStorage {
       if (index === null) break
       if (index !== this.#lastIndex + 1) {
         cursor.close()
-        const message = `The log of range "${this.#range}" lacks entry ${this.#lastIndex + 1}: entry ${index} is there`
+        const message = `The log of range "${this.#range}" has a gap: expected entry ${this.#lastIndex + 1}, found entry ${index}`
         throw new BrokerError('STORAGE_FAILED', message)
       }
       const entry = decodeLogEntry(index, cursor.value)
@@ -227,14 +229,17 @@ export class RangeLog implements LogStorage {
     cursor.close()
   }
 
-  /** The view follows at once; what is to be deleted for it. */
+  /** Appends entries to the in-memory view. Returns the deletions for the entries that they replace. */
   #extend(entries: readonly Entry[]): Write[] {
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY
     const writes = first <= this.#lastIndex ? this.#truncate(first) : []
     for (const entry of entries) {
-      assert(entry.index === this.#lastIndex + 1, `Entry ${entry.index} follows on ${this.#lastIndex}`)
+      assert(
+        entry.index === this.#lastIndex + 1,
+        `Entry ${entry.index} does not follow the last entry, ${this.#lastIndex}`,
+      )
       this.#push(entry.index, entry.term, entryBytes(entry))
-      this.#remember(entry)
+      this.#addToCache(entry)
     }
     return writes
   }
@@ -262,26 +267,26 @@ export class RangeLog implements LogStorage {
   #compactedTo(index: number): void {
     this.#compacted = { index, term: this.term(index)! }
     while (this.#terms.length > 1 && this.#terms[1]!.from <= index) this.#terms.shift()
-    this.#forgetUpTo(index)
+    this.#evictUpTo(index)
   }
 
-  #forgetUpTo(index: number): void {
+  #evictUpTo(index: number): void {
     let gone = 0
     while (gone < this.#cache.length && this.#cache[gone]!.index <= index) gone++
-    this.#forget(gone)
+    this.#evict(gone)
   }
 
-  /** The first ones of those in memory. */
-  #forget(count: number): void {
+  /** Evicts the oldest `count` entries from the cache. */
+  #evict(count: number): void {
     if (count === 0) return
     for (let i = 0; i < count; i++) this.#cacheBytes -= entryBytes(this.#cache[i]!)
     this.#cache = this.#cache.slice(count)
   }
 
-  #remember(entry: Entry): void {
+  #addToCache(entry: Entry): void {
     this.#cache.push(entry)
     this.#cacheBytes += entryBytes(entry)
-    // What waits to be applied may be nowhere else: see `settle`.
+    // Never evict for a single replica: the cache may hold the only copy of an unapplied entry (see `settle`).
     while (this.cached && this.#cacheBytes > CACHE_BYTES_MAX && this.#cache.length > 1) {
       this.#cacheBytes -= entryBytes(this.#cache.shift()!)
     }
@@ -317,7 +322,7 @@ export class RangeLog implements LogStorage {
   }
 }
 
-/** The configuration in which `replicas` are the group. */
+/** Returns the Raft configuration for a replica set. */
 export function configOf(replicas: readonly { replica: number; role: 'voter' | 'learner' }[]): ConfState {
   const ids = (role: string) => replicas.filter((each) => each.role === role).map((each) => each.replica)
   return { voters: ids('voter'), outgoing: [], learners: ids('learner'), learnersNext: [], autoLeave: false }

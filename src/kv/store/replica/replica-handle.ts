@@ -3,24 +3,24 @@ import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import type { Gathered } from '../write-batch.ts'
 import type { Group } from './raft-group.ts'
 
-/** What the store's loop needs of a replica, whatever its service: all types are inside. */
+/** The store loop's view of a replica, without the service's type parameters. */
 export interface Hosted {
   readonly id: string
   readonly service: ServiceName
-  /** As it was last known here. */
+  /** The last locally known descriptor. */
   readonly descriptor: RangeDescriptor
   readonly group: Group
   readonly halted: string | null
-  /** Something waits until a batch may begin: commands, or news for others. */
+  /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
   readonly waits: boolean
-  /** So much waits that the next entry is made while a batch is under way. */
+  /** Whether enough commands are queued to build the next entry while a batch is still in flight. */
   readonly ample: boolean
-  /** When timed work is due, ms since 1970; Infinity = none known. */
+  /** When scheduled commands are next due, in ms since 1970; Infinity if none are known. */
   readonly dueMs: number
   /** Time of the last applied entry; 0 if there is none. */
   readonly appliedMs: number
-  /** Takes what consensus brings; `proposes`: what is queued first. */
+  /** Processes Raft's output and adds its writes to the batch. If `proposes` is set, proposes queued commands first. */
   advance(nowMs: number, gathered: Gathered, proposes: boolean): void
-  /** Ends all that is queued or under way with this error. */
+  /** Fails all queued and in-flight requests with this error. */
   abort(error: BrokerError): void
 }

@@ -26,18 +26,19 @@ import { TimedWork } from './scheduled-commands.ts'
 
 interface Committed {
   entry: LogEntry
-  /** After it, where it changes the group. */
+  /** The resulting configuration, if the entry changes it. */
   config: ConfState | null
 }
 
 const NO_ANSWER = () => {}
 /**
- * Each entry of a group costs all its stores a frame, a write and an answer, as much as some thirty commands do. So while one is under
- * way the next one gathers, unless it is ample or somebody does not wait for disks: then up to so many go (bench: `cluster offline-acks`).
+ * Maximum uncommitted entries per group. Each entry costs every replica a frame, a write and a response, about as much
+ * as 30 commands. So normally only one is in flight while the next accumulates. This limit applies when a full entry is
+ * queued or a client wants an early acknowledgement (bench: `cluster offline-acks`).
  */
-const ENTRIES_UNDER_WAY_MAX = 4
+const ENTRIES_IN_FLIGHT_MAX = 4
 
-/** One range on this store: its queue, its group, its machine, its observer. */
+/** An initialized replica. It connects a range's proposal queue, Raft group, state machine and observer. */
 export class RangeHost<Command, Response, Query, Answer, Effect> implements Hosted, MergingHost {
   readonly range: Range<Command, Response, Query, Answer, Effect>
   readonly group: Group
@@ -45,27 +46,27 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   readonly #service: Service<Command, Response, Query, Answer, Effect>
   readonly #limits: StoreLimits
   readonly #proposals: Proposals<Command, Response, Query, Answer, Effect>
-  /** Proposed in this turn, not in the log yet. */
-  #asking = 0
-  /** In the log and not known to be committed, by index. */
-  readonly #underWay = new Map<number, { term: number; proposal: Proposal<Command, Response> }>()
-  /** Applied and not shown, in order. */
-  #unshown: Applied<Command, Response, Effect>[] = []
+  /** Proposals submitted to Raft in this iteration that have no log index yet. */
+  #submitted = 0
+  /** Proposals that are in the log but not known to be committed, by index. */
+  readonly #inFlight = new Map<number, { term: number; proposal: Proposal<Command, Response> }>()
+  /** Applied entries whose observers and clients have not been notified yet, in order. */
+  #uncompleted: Applied<Command, Response, Effect>[] = []
   landedIndex: number
-  readonly #landings: Landings
-  /** Configurations of the group by the index from which they hold, from the landed one on. */
+  readonly #pendingPersists: Landings
+  /** Raft configurations with the index at which each takes effect. The first is the one stored in the engine. */
   #configs: { index: number; config: ConfState }[]
   readonly #reads = new PendingReads()
   readonly expected: Expected
-  readonly #timed: TimedWork<Command>
+  readonly #scheduled: TimedWork<Command>
   readonly #changes: PendingChanges
-  /** The group goes on without this replica. */
+  /** Whether this replica has been removed from its group. */
   #removed = false
   #closed: BrokerError | null = null
-  /** Committed, and not applied: the first one waits for the right range of a merge. */
+  /** Committed entries that cannot be applied yet, because the first is a merge commit waiting for the right range. */
   readonly #backlog: Committed[] = []
   readonly merger: Merger = new Merger(this)
-  /** Who is to hear of each step of this replica. */
+  /** The left replica of a merge, to be woken after each step of this replica. */
   awaitedBy: Hosted | null = null
 
   constructor(
@@ -81,11 +82,11 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     this.#limits = limits
     this.#proposals = new Proposals(range, limits, group)
     this.#changes = new PendingChanges(range.latest.id)
-    this.#landings = new Landings(
+    this.#pendingPersists = new Landings(
       (message) => service.send(this, message),
-      (persisted, index) => this.#landed(persisted, index),
+      (persisted, index) => this.#onPersisted(persisted, index),
     )
-    this.#timed = new TimedWork<Command>(range as never, group)
+    this.#scheduled = new TimedWork<Command>(range as never, group)
     this.landedIndex = range.applied.index
     this.#configs = [{ index: range.applied.index, config: group.config }]
     group.log.snapshotMeta = () => this.snapshot()
@@ -100,7 +101,9 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return this.range.latest.service
   }
 
-  /** The state that the engine shows while no batch is under way, and its place in the log. */
+  /**
+   * Returns the log position and configuration of the state in the engine. Accurate only while no batch is in flight.
+   */
   snapshot(): SnapshotMeta | null {
     const term = this.group.log.term(this.landedIndex)
     return term === null ? null : { index: this.landedIndex, term, config: this.#configs[0]!.config }
@@ -119,11 +122,11 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   get dueMs(): number {
-    return this.#timed.dueMs
+    return this.#scheduled.dueMs
   }
 
   isDue(nowMs: number): boolean {
-    return this.#timed.isDue(nowMs)
+    return this.#scheduled.isDue(nowMs)
   }
 
   get waits(): boolean {
@@ -135,7 +138,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return this.#proposals.ample && this.#mayPropose
   }
 
-  /** Commands and bytes under way. */
+  /** Commands and bytes that are queued or in flight. */
   get load(): { commands: number; bytes: number } {
     return this.#proposals.load
   }
@@ -148,48 +151,51 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   }
 
   enqueueSplit(key: Uint8Array, child: string, answer: (error: Error | null) => void): void {
-    this.#enqueueAct((nowMs) => this.range.proposeSplit(key, child, nowMs), answer)
+    this.#enqueueAdminOperation((nowMs) => this.range.proposeSplit(key, child, nowMs), answer)
   }
 
   proposeMerge(make: () => MergeProposal, answer: (error: Error | null) => void): void {
-    this.#enqueueAct((nowMs) => this.range.proposeMerge(make(), nowMs), answer)
+    this.#enqueueAdminOperation((nowMs) => this.range.proposeMerge(make(), nowMs), answer)
   }
 
   unsettled(): string | null {
     const { config, established } = this.group
-    if (!established) return 'its leader is new'
+    if (!established) return 'its leader was only just elected'
     const changes = this.#changes.size > 0 || this.#backlog.length > 0 || config.outgoing.length > 0
-    return changes ? 'its replicas are changing' : null
+    return changes ? 'its replica set is changing' : null
   }
 
-  /** Runs `run` when this replica may answer a linearizable read; true where that is now. */
+  /**
+   * Starts a linearizable read. Returns true if the caller may read immediately; otherwise `run` is called when it may,
+   * or with an error.
+   */
   read(run: (error: BrokerError | null) => void): boolean {
     const { group } = this
     if (group.sole && group.established) return true
     const error = this.#refusal()
     if (error !== null) run(error)
     else if (!group.leads) this.#reads.untilEstablished(run)
-    else group.ask({ type: 'read' }, (asked) => this.#readAsked(asked, run))
+    else group.ask({ type: 'read' }, (asked) => this.#onReadIndex(asked, run))
     return false
   }
 
   advance(nowMs: number, gathered: Gathered, proposes: boolean): void {
     if (this.#closed !== null) return
     if (this.group.leads && proposes) {
-      const due = this.#timed.take(nowMs, this.#limits.dueMax)
-      if (due !== null) this.#proposals.pushOwn(due, this.#timed.answered, nowMs)
+      const due = this.#scheduled.take(nowMs, this.#limits.dueMax)
+      if (due !== null) this.#proposals.pushOwn(due, this.#scheduled.answered, nowMs)
       while (this.#mayPropose && this.#propose(nowMs)) {}
     }
-    this.#takeAll(nowMs, gathered, !proposes)
-    if (this.group.elect()) this.#takeAll(nowMs, gathered, false)
-    this.#showWhatCanBe(gathered)
+    this.#drainReady(nowMs, gathered, !proposes)
+    if (this.group.elect()) this.#drainReady(nowMs, gathered, false)
+    this.#completeReadyEntries(gathered)
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
-    // What every replica has on disk of a frozen range stays there, until it is a part of another one.
+    // Never compact a frozen range's log: the merge relies on every replica keeping it.
     if (this.range.merge.frozen === null) gathered.raft.push(...this.group.compact(this.landedIndex, this.#limits))
     if (this.awaitedBy !== null) this.#service.wake(this.awaitedBy)
   }
 
-  /** Changes the group; `answer` is called when the change is in the log and committed, or is not. */
+  /** Proposes a configuration change. `answer` is called when it commits or fails. */
   change(change: ConfigChange, places: readonly Place[], answer: (error: BrokerError | null) => void): void {
     const error = this.#refusal() ?? this.merger.bound()
     if (error !== null) return answer(error)
@@ -201,7 +207,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     })
   }
 
-  /** Hands the leadership to a voter; it succeeds, or nothing changes. */
+  /** Transfers the leadership to a voter. If the transfer fails, nothing changes. */
   transfer(to: number, answer: (error: BrokerError | null) => void): void {
     const error = this.#refusal()
     if (error !== null) return answer(error)
@@ -210,55 +216,54 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     })
   }
 
-  /** The keys as landed, and after each entry since: a merge may be on its way to the disk, and a split behind it. */
+  /** The published descriptor and all later ones. A merge followed by a split may be waiting to be written. */
   get boundaries(): ReadonlySet<RangeDescriptor> {
-    return new Set([this.descriptor, ...this.#unshown.map(({ outcome }) => outcome.descriptor), this.range.latest])
+    return new Set([this.descriptor, ...this.#uncompleted.map(({ outcome }) => outcome.descriptor), this.range.latest])
   }
 
-  /** All that it has applied is shown: above all, no child is on its way to the disk. */
+  /** Whether all applied entries have completed. In particular, no split is waiting to be written. */
   get settled(): boolean {
-    return this.#unshown.length === 0
+    return this.#uncompleted.length === 0
   }
 
-  /** It is no part of its group any more, and goes once it is settled. */
+  /** Marks the replica as removed from its group. It is destroyed once its applied entries have completed. */
   leave(): void {
     this.#removed = true
   }
 
   abort(error: BrokerError): void {
     this.#closed = error
-    this.#landings.close()
+    this.#pendingPersists.close()
     this.merger.lost(error)
     this.#proposals.close(error)
-    this.#failUnderWay(error)
-    for (const { proposal } of this.#unshown.splice(0)) if (proposal !== null) this.#proposals.fail(proposal, error)
+    this.#failInFlight(error)
+    for (const { proposal } of this.#uncompleted.splice(0)) if (proposal !== null) this.#proposals.fail(proposal, error)
     this.#reads.fail(error)
   }
 
   get #mayPropose(): boolean {
     if (!this.group.leads) return false
-    return this.#underWay.size + this.#asking < this.#underWayMax
+    return this.#inFlight.size + this.#submitted < this.#inFlightMax
   }
 
-  get #underWayMax(): number {
+  get #inFlightMax(): number {
     const { ample, hurried } = this.#proposals
-    if (!this.group.sole) return ample || hurried ? ENTRIES_UNDER_WAY_MAX : 1
-    // One is applied while the other is written. Not both in one turn: they would share a batch.
-    return this.#asking === 0 && ample ? 2 : 1
+    if (!this.group.sole) return ample || hurried ? ENTRIES_IN_FLIGHT_MAX : 1
+    // Apply one entry while the previous one is written. Two in the same iteration would only share a batch.
+    return this.#submitted === 0 && ample ? 2 : 1
   }
 
-  /** Why nothing can be asked of this replica; null where it leads, or will at once. */
+  /** Returns the error for requests to this replica, or null if it is the leader or the only voter. */
   #refusal(): BrokerError | null {
     if (this.#closed !== null) return this.#closed
     if (this.group.leads || this.group.sole) return null
     const store = this.group.leaderStore
     const { id } = this.descriptor
-    const message =
-      store === null ? `Range "${id}" has no leader that is known here` : `Range "${id}" is led by store "${store}"`
+    const message = store === null ? `Range "${id}" has no known leader` : `Range "${id}" is led by store "${store}"`
     return new BrokerError('NOT_LEADER', message, { hint: this.#leaderHint })
   }
 
-  #enqueueAct(make: (nowMs: number) => Entry<Command>, answer: (error: Error | null) => void): void {
+  #enqueueAdminOperation(make: (nowMs: number) => Entry<Command>, answer: (error: Error | null) => void): void {
     const error = this.#refusal()
     if (error !== null) return answer(error)
     this.#proposals.pushAct(make, answer)
@@ -269,7 +274,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return { range: this.descriptor.id, leader: this.group.leaderStore }
   }
 
-  /** False where nothing is left to propose. */
+  /** Proposes the next entry. Returns false if the queue is empty. */
   #propose(nowMs: number): boolean {
     const proposal = this.#proposals.next(nowMs)
     if (proposal === null) return false
@@ -278,52 +283,54 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     if (this.#service.decodeAlways) {
       proposal.entry = decodeEntry(data.slice(), (payload) => coprocessor.decode(payload))
     }
-    this.#asking++
+    this.#submitted++
     const early = proposal.type === 'commands' && proposal.early
     this.group.ask({ type: 'propose', data, early }, (asked) => this.#proposed(proposal, asked))
     return true
   }
 
   #proposed(proposal: Proposal<Command, Response>, asked: Asked): void {
-    this.#asking--
-    if (asked.type === 'accepted') this.#underWay.set(asked.index, { term: asked.term, proposal })
+    this.#submitted--
+    if (asked.type === 'accepted') this.#inFlight.set(asked.index, { term: asked.term, proposal })
     else if (asked.type === 'refused') this.#proposals.fail(proposal, new BrokerError(asked.code, asked.message))
   }
 
-  #takeAll(nowMs: number, gathered: Gathered, keepsNews: boolean): void {
+  #drainReady(nowMs: number, gathered: Gathered, deferCommitBroadcast: boolean): void {
     for (;;) {
-      const ready = this.group.take(gathered.raft, keepsNews)
-      this.#take(ready, nowMs, gathered)
+      const ready = this.group.take(gathered.raft, deferCommitBroadcast)
+      this.#handleReady(ready, nowMs, gathered)
       if (!ready.more) break
     }
   }
 
-  #take(ready: Ready, nowMs: number, gathered: Gathered): void {
+  #handleReady(ready: Ready, nowMs: number, gathered: Gathered): void {
     const before = this.range.applied.index
-    if (ready.leadership !== null) this.#ledBy(nowMs)
+    if (ready.leadership !== null) this.#onLeaderChange(nowMs)
     if (ready.entries.length > 0) {
       this.#applyAhead(ready.entries, gathered)
       this.group.write(gathered.raft, this.range.applied.index)
     }
-    while (this.#backlog.length > 0 && this.#takeCommitted(this.#backlog[0]!, gathered)) this.#backlog.shift()
+    while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, gathered)) this.#backlog.shift()
     let configs = 0
     for (const entry of ready.committed) {
       const config = entry.type === 'config' ? ready.configs[configs++]!.config : null
-      const waits = this.#backlog.length > 0 || !this.#takeCommitted({ entry, config }, gathered)
+      const waits = this.#backlog.length > 0 || !this.#tryApplyCommitted({ entry, config }, gathered)
       if (waits) this.#backlog.push({ entry, config })
     }
-    if (ready.received > 0) tellReceived(this, this.#underWay, ready.received, gathered.shows)
+    if (ready.received > 0) tellReceived(this, this.#inFlight, ready.received, gathered.shows)
     for (const message of ready.messages) this.#service.send(this, message)
     const { persisted, afterPersist } = ready
     const applied = this.range.applied.index
-    if (persisted !== null) return this.#landings.write(gathered, persisted, afterPersist, applied)
-    this.#landings.promise(afterPersist)
-    if (applied > before) this.#landings.effects(gathered, applied)
+    if (persisted !== null) return this.#pendingPersists.write(gathered, persisted, afterPersist, applied)
+    this.#pendingPersists.promise(afterPersist)
+    if (applied > before) this.#pendingPersists.effects(gathered, applied)
   }
 
-  /** False where the entry takes over a range whose replica here has not come so far. */
-  #takeCommitted({ entry, config }: Committed, gathered: Gathered): boolean {
-    // What the group does without it is not its own: above all, a child has no replica here.
+  /**
+   * Applies a committed entry. Returns false if it is a merge commit and the local right replica has not caught up yet.
+   */
+  #tryApplyCommitted({ entry, config }: Committed, gathered: Gathered): boolean {
+    // Ignore entries after this replica's removal. In particular, a later split must not create a child here.
     if (this.#removed) return true
     const right = entry.type === 'command' && isMergeCommit(entry.data) ? rightOf(entry, this, this.#service) : null
     if (right === 'waits') return false
@@ -333,7 +340,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return true
   }
 
-  #landed(persisted: Persisted | null, applied: number): void {
+  #onPersisted(persisted: Persisted | null, applied: number): void {
     if (persisted !== null) this.group.persisted(persisted)
     if (applied > this.landedIndex) {
       this.landedIndex = applied
@@ -343,25 +350,25 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     this.#service.wake(this)
   }
 
-  #ledBy(nowMs: number): void {
+  #onLeaderChange(nowMs: number): void {
     if (this.group.leads) {
       this.#service.merging(this)
-      return this.#timed.schedule(nowMs)
+      return this.#scheduled.schedule(nowMs)
     }
-    this.#timed.stop()
+    this.#scheduled.stop()
     const error = this.#refusal()
-    // A sole voter leads again at once: what it holds is neither lost nor doubtful.
+    // A single voter is re-elected immediately, so its pending requests stay valid.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.lost(error)
     this.#reads.fail(error)
-    const message = `Cannot tell what became of it: range "${this.descriptor.id}" has another leader`
-    this.#failUnderWay(new BrokerError('UNAVAILABLE', message, { hint: error.hint }))
+    const message = `The outcome of the request is unknown: the leader of range "${this.descriptor.id}" changed`
+    this.#failInFlight(new BrokerError('UNAVAILABLE', message, { hint: error.hint }))
   }
 
   /**
-   * What a sole voter writes is committed when it is written, so its effects go in the same batch: one write, and after a
-   * crash nothing to do again.
+   * Applies a single voter's entries before they commit. Persisting them commits them, so their results can go in the
+   * same batch. That saves a write and leaves nothing to replay after a crash.
    */
   #applyAhead(entries: readonly LogEntry[], gathered: Gathered): void {
     const { group, range } = this
@@ -373,13 +380,13 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       if (!range.mayGoAhead) return
       const outcome = this.#apply(entry, true)
       if (range.applied.index < entry.index) return
-      this.#keep(outcome, { committed: false, waits: true, proposal: null }, gathered)
+      this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, gathered)
     }
   }
 
   #committed(entry: LogEntry, gathered: Gathered, right: FrozenRange | null): void {
     const proposal = this.#claim(entry)
-    const ahead = this.#unshown.find((each) => each.outcome.index === entry.index)
+    const ahead = this.#uncompleted.find((each) => each.outcome.index === entry.index)
     if (ahead !== undefined) {
       ahead.committed = true
       ahead.proposal = proposal
@@ -394,8 +401,8 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     const halted = this.range.applied.index < entry.index
     if (halted && proposal === null) return
     const keeps = { committed: true, waits: outcome.child !== null || outcome.merged !== null, proposal }
-    if (halted) this.#unshown.push({ outcome, ...keeps })
-    else this.#keep(outcome, keeps, gathered)
+    if (halted) this.#uncompleted.push({ outcome, ...keeps })
+    else this.#addToBatch(outcome, keeps, gathered)
   }
 
   #configured(entry: LogEntry, config: Ready['configs'][number]['config'], gathered: Gathered): void {
@@ -411,18 +418,21 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       key: configKey(service, id),
       value: encodeConfig(config, group.nextReplica),
     })
-    this.#keep(outcome, { committed: true, waits: false, proposal: null }, gathered)
+    this.#addToBatch(outcome, { committed: true, waits: false, proposal: null }, gathered)
     this.#changes.committed(entry)
     if (!replicas.some(({ replica }) => replica === group.replica)) this.#removed = true
   }
 
-  /** The proposal of this store that became `entry`; one of another term at its place is lost. */
+  /**
+   * Returns the local proposal that became `entry`. A proposal at the same index with another term was overwritten, and
+   * fails.
+   */
   #claim(entry: LogEntry): Proposal<Command, Response> | null {
-    const found = this.#underWay.get(entry.index)
+    const found = this.#inFlight.get(entry.index)
     if (found === undefined) return null
-    this.#underWay.delete(entry.index)
+    this.#inFlight.delete(entry.index)
     if (found.term === entry.term) return found.proposal
-    const message = `Range "${this.descriptor.id}" has another entry in this one's place`
+    const message = `The proposal to range "${this.descriptor.id}" was overwritten by another leader`
     this.#proposals.fail(found.proposal, new BrokerError('NOT_LEADER', message, { hint: this.#leaderHint }))
     return null
   }
@@ -430,7 +440,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   #apply(
     entry: LogEntry,
     ahead: boolean,
-    proposal: Proposal<Command, Response> | null = this.#underWay.get(entry.index)?.proposal ?? null,
+    proposal: Proposal<Command, Response> | null = this.#inFlight.get(entry.index)?.proposal ?? null,
     right: FrozenRange | null = null,
   ): Outcome<Response, Effect> {
     if (entry.type === 'empty') return this.range.applyNothing(ahead)
@@ -440,33 +450,33 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return this.range.apply(own, ahead, right)
   }
 
-  #keep(
+  #addToBatch(
     outcome: Outcome<Response, Effect>,
     how: Omit<Applied<Command, Response, Effect>, 'outcome'>,
     gathered: Gathered,
   ): void {
     for (const write of outcome.writes) gathered.data.push(write)
     for (const write of outcome.metaWrites) gathered.meta.push(write)
-    // Until it has landed, clients are told of the descriptor before.
+    // Write promptly: clients see the old descriptor until the batch completes.
     if (how.waits || outcome.descriptor !== this.range.descriptor) gathered.urgent = true
     if (outcome.child !== null) gathered.raft.push(...this.#service.beginChild(outcome.child))
     if (outcome.merged !== null) this.#service.absorb(outcome.merged.id, this.range.latest)
     if (outcome.merge !== null) this.group.keepAwake(takesPart(outcome.merge))
-    this.#unshown.push({ outcome, ...how })
+    this.#uncompleted.push({ outcome, ...how })
     this.expected.check()
   }
 
-  #showWhatCanBe(gathered: Gathered): void {
+  #completeReadyEntries(gathered: Gathered): void {
     let count = 0
-    for (const { committed, waits, outcome } of this.#unshown) {
+    for (const { committed, waits, outcome } of this.#uncompleted) {
       if (!committed || (waits && outcome.index > this.landedIndex)) break
       count++
     }
-    if (this.#removed && count === this.#unshown.length) {
+    if (this.#removed && count === this.#uncompleted.length) {
       gathered.shows.push({ observe: NO_ANSWER, answer: () => this.#service.remove(this) })
     }
     if (count === 0) return
-    for (const applied of this.#unshown.splice(0, count)) {
+    for (const applied of this.#uncompleted.splice(0, count)) {
       const { outcome, proposal } = applied
       const answer = proposal === null ? NO_ANSWER : () => this.#proposals.answer(proposal, outcome)
       gathered.shows.push({ observe: () => this.#observe(outcome), answer })
@@ -479,18 +489,18 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       this.merger.decided()
       this.#service.merging(this)
     }
-    if (outcome.merged !== null) this.#timed.schedule(outcome.nowMs)
-    else this.#timed.scheduleSoon(outcome.nowMs)
+    if (outcome.merged !== null) this.#scheduled.schedule(outcome.nowMs)
+    else this.#scheduled.scheduleSoon(outcome.nowMs)
   }
 
-  #readAsked(asked: Asked, run: (error: BrokerError | null) => void): void {
+  #onReadIndex(asked: Asked, run: (error: BrokerError | null) => void): void {
     if (asked.type === 'refused') run(new BrokerError(asked.code, asked.message))
     else if (asked.type === 'granted') this.#reads.untilApplied(asked.index, run)
   }
 
-  #failUnderWay(error: BrokerError): void {
-    const lost = [...this.#underWay.values()]
-    this.#underWay.clear()
+  #failInFlight(error: BrokerError): void {
+    const lost = [...this.#inFlight.values()]
+    this.#inFlight.clear()
     this.#changes.fail(error)
     for (const { proposal } of lost) this.#proposals.fail(proposal, error)
   }

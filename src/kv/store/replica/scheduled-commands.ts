@@ -2,24 +2,27 @@ import type { CommandBatch } from '../../client/transport.ts'
 import type { Range } from '../../range/range.ts'
 import type { Group } from './raft-group.ts'
 
-/** Timed work is late by this at most: asking for it takes a look at the disk, which not every entry is worth. */
-const ASK_MS = 20
-/** What was refused is tried again after so long. */
+/**
+ * Minimum interval between polls for the next deadline, and so the maximum added delay. A poll reads the disk, which is
+ * too costly for every entry.
+ */
+const POLL_MS = 20
+/** Delay before rejected commands are retried. */
 const RETRY_MS = 100
 
-/** What a range's service has to do at its time, while this replica leads. */
+/** Tracks when a range's scheduled commands, such as expiry and wills, are due while this replica leads. */
 export class TimedWork<Command> {
-  /** When it is due, ms since 1970; Infinity = none known. */
+  /** The next deadline in ms since 1970; Infinity if none is known. */
   dueMs = Number.POSITIVE_INFINITY
   readonly #range: Range<Command, unknown, never, unknown, unknown>
   readonly #group: Group
-  /** The service named a time that is past, and had nothing to do. */
+  /** Set if the coprocessor reported a past deadline but returned no commands. */
   #idle = false
-  #askedMs = Number.NEGATIVE_INFINITY
-  /** `dueMs` is only when the service is to be asked. */
-  #asks = false
-  /** It was proposed: there may be more of it. */
-  #underWay = false
+  #polledMs = Number.NEGATIVE_INFINITY
+  /** Set if `dueMs` is only the time of the next poll, not a real deadline. */
+  #pollPending = false
+  /** Set after commands were proposed, because more may be due. */
+  #inFlight = false
   #takenMs = 0
 
   constructor(range: Range<Command, unknown, never, unknown, unknown>, group: Group) {
@@ -27,47 +30,50 @@ export class TimedWork<Command> {
     this.#group = group
   }
 
-  /** Also where the clock was set back since the service was asked: what it said may mean another time now. */
+  /** Also true if the clock was set back since the last poll, which makes the cached deadline unreliable. */
   isDue(nowMs: number): boolean {
-    return this.dueMs <= nowMs || nowMs < this.#askedMs
+    return this.dueMs <= nowMs || nowMs < this.#polledMs
   }
 
-  /** Asks the service when it is due next. */
+  /** Polls the coprocessor for its next deadline. */
   schedule(nowMs: number): void {
-    this.#askedMs = nowMs
-    this.#asks = false
+    this.#polledMs = nowMs
+    this.#pollPending = false
     const dueMs = this.#group.leads ? this.#range.nextDueMs() : null
     this.dueMs = dueMs ?? Number.POSITIVE_INFINITY
-    // Where the service names a time that is past but has nothing to do, it is not asked in a circle.
+    // Avoid a busy loop if the coprocessor reports a past deadline but has nothing to do.
     if (this.#idle && this.dueMs <= nowMs) this.dueMs = nowMs + 1_000
     this.#idle = false
   }
 
-  /** An entry may have brought some: the service is asked, but not for every entry. */
+  /** Schedules a rate-limited poll after an entry, which may have added an earlier deadline. */
   scheduleSoon(nowMs: number): void {
-    const asks = this.#underWay || Math.abs(nowMs - this.#askedMs) >= ASK_MS
-    this.#underWay = false
+    const asks = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS
+    this.#inFlight = false
     if (asks) return this.schedule(nowMs)
-    const askMs = this.#askedMs + ASK_MS
+    const askMs = this.#polledMs + POLL_MS
     if (!this.#group.leads || askMs >= this.dueMs) return
     this.dueMs = askMs
-    this.#asks = true
+    this.#pollPending = true
   }
 
-  /** This replica leads no more. */
+  /** Clears the deadline when this replica stops leading. */
   stop(): void {
     this.dueMs = Number.POSITIVE_INFINITY
   }
 
-  /** What became of that which was taken: while the leadership is being handed over, which may fail, nothing is proposed. */
+  /**
+   * Completion callback that schedules a retry after an error. Proposals are rejected during a leadership transfer,
+   * which may then fail.
+   */
   readonly answered = (error: Error | null): void => {
     if (error !== null && this.#group.leads) this.dueMs = Math.min(this.dueMs, this.#takenMs + RETRY_MS)
   }
 
-  /** What is due now; null: nothing. */
+  /** Returns the commands that are due now, or null if there are none. */
   take(nowMs: number, commandsMax: number): CommandBatch<Command> | null {
     if (!this.isDue(nowMs)) return null
-    if (this.#asks) {
+    if (this.#pollPending) {
       this.schedule(nowMs)
       if (!this.isDue(nowMs)) return null
     }
@@ -78,10 +84,10 @@ export class TimedWork<Command> {
       this.schedule(nowMs)
       return null
     }
-    this.#underWay = true
+    this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // As applied: what it is due by was read so, and it is checked so.
+    // Use the latest applied descriptor: the commands were read under it and will be checked against it.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

@@ -5,35 +5,35 @@ import type { Hosted } from './replica-handle.ts'
 
 export interface GroupTimeOptions extends AuditOptions {
   clock: Clock
-  /** All replicas here. */
+  /** Returns all local replicas. */
   replicas(): Iterable<Hosted>
-  /** Those with a state. */
+  /** Returns the initialized replicas. */
   hosts(): Parameters<Audit['round']>[0]
   wake(host: Hosted): void
-  /** Sends what was asked. */
+  /** Sends the queued packets. */
   flush(): void
 }
 
-/** Raft's unit of time. */
+/** The length of a Raft tick. */
 const TICK_MS = 100
-/** How often what is slow and rare is looked after, in ms. */
+/** Interval of the consistency and stale replica checks, in ms. */
 const ROUND_MS = 10_000
 
-/** Time for the groups: none passes for who is alone, or sleeps. */
+/** Drives Raft ticks and periodic checks. Single-replica and quiesced groups get no ticks. */
 export class GroupTime {
   readonly #options: GroupTimeOptions
   #stopTicks: (() => void) | null = null
-  readonly #doubt: Doubt
-  readonly #audit: Audit
+  readonly #staleCheck: Doubt
+  readonly #consistencyCheck: Audit
   #stopRound: (() => void) | null = null
 
   constructor(options: GroupTimeOptions) {
     this.#options = options
-    this.#doubt = new Doubt(options)
-    this.#audit = new Audit(options)
+    this.#staleCheck = new Doubt(options)
+    this.#consistencyCheck = new Audit(options)
   }
 
-  /** This replica was looked at: it may need time. */
+  /** Starts the timers if this replica needs them. Called whenever a replica has advanced. */
   start({ group }: Hosted): void {
     if (group.alone) return
     this.#round()
@@ -50,13 +50,13 @@ export class GroupTime {
     for (const host of this.#options.replicas()) {
       if (host.group.alone || host.group.quiescent) continue
       host.group.step({ type: 'tick' })
-      this.#tellEverywhere(host)
+      this.#announceReplicatedIndex(host)
       this.#options.wake(host)
     }
   }
 
-  /** Where it is lost, the next one tells more. */
-  #tellEverywhere({ id, group }: Hosted): void {
+  /** Tells followers how far they can compact their logs. A lost packet is superseded by the next one. */
+  #announceReplicatedIndex({ id, group }: Hosted): void {
     const index = group.takeEverywhere()
     if (index === 0) return
     for (const peer of group.peers()) {
@@ -69,8 +69,8 @@ export class GroupTime {
     this.#stopRound ??= this.#options.clock.after(ROUND_MS, () => {
       this.#stopRound = null
       const { replicas, hosts, flush } = this.#options
-      this.#audit.round(hosts())
-      const any = this.#doubt.ask(replicas())
+      this.#consistencyCheck.round(hosts())
+      const any = this.#staleCheck.ask(replicas())
       flush()
       if (any) this.#round()
     })

@@ -16,14 +16,14 @@ export interface NewcomerOptions {
 }
 
 /**
- * A replica without a state: it takes part in votes as far as its log allows, and waits for a snapshot. Its number is on
- * disk before anything is promised by it.
+ * A replica that has no state yet and is waiting for a snapshot. It can vote as far as its log allows. Its id is
+ * persisted before it sends any vote or acknowledgement.
  */
 export class NewcomerHost implements Hosted {
   readonly id: string
   readonly service: ServiceName
   readonly group: Group
-  /** Its keys as it was told, or as they were before it was emptied. */
+  /** The descriptor received from another store, or the one known when the replica was cleared. */
   readonly descriptor: RangeDescriptor
   readonly halted = null
   readonly waits = false
@@ -31,11 +31,11 @@ export class NewcomerHost implements Hosted {
   readonly dueMs = Number.POSITIVE_INFINITY
   readonly appliedMs = 0
   readonly #options: NewcomerOptions
-  #landings = 0
+  #pendingPersists = 0
   #known: boolean
   #closed = false
 
-  /** @param known its number is on disk already */
+  /** @param known whether the replica's record is already on disk */
   constructor(options: NewcomerOptions, known: boolean) {
     this.#options = options
     this.#known = known
@@ -49,23 +49,23 @@ export class NewcomerHost implements Hosted {
     if (this.#closed) return
     const { persisted, messages, afterPersist } = this.group.take(gathered.raft)
     for (const message of messages) this.#options.send(message)
-    if (persisted === null && (afterPersist.length === 0 || this.#landings === 0)) {
+    if (persisted === null && (afterPersist.length === 0 || this.#pendingPersists === 0)) {
       for (const message of afterPersist) this.#options.send(message)
       return
     }
     if (!this.#known) gathered.last.push(newcomerRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
     this.#known = true
     gathered.sync = true
-    this.#landings++
-    gathered.landings.push(() => this.#landed(persisted, afterPersist))
+    this.#pendingPersists++
+    gathered.landings.push(() => this.#onPersisted(persisted, afterPersist))
   }
 
   abort(): void {
     this.#closed = true
   }
 
-  #landed(persisted: Persisted | null, promises: readonly Message[]): void {
-    this.#landings--
+  #onPersisted(persisted: Persisted | null, promises: readonly Message[]): void {
+    this.#pendingPersists--
     if (this.#closed) return
     if (persisted !== null) this.group.persisted(persisted)
     for (const message of promises) this.#options.send(message)
@@ -73,7 +73,7 @@ export class NewcomerHost implements Hosted {
   }
 }
 
-/** What says on disk that such a replica is there. */
+/** Returns the write that records an uninitialized replica on disk. */
 export function newcomerRecord(
   descriptor: RangeDescriptor,
   replica: number,

@@ -2,50 +2,54 @@ import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import type { SnapshotMessage } from '../../snapshot/index.ts'
 
-/** What stores say to each other. Each may be lost, late, or come twice. */
+/** A message between stores. It may be lost, delayed or duplicated. */
 export type Packet =
   | { type: 'raft'; range: string; message: Message }
-  /** There is no such replica here: whose is it? Or it is here, and nobody talks to it. */
+  /** Asks for the range's descriptor, because the sender has no such replica or its replica receives no messages. */
   | { type: 'stranger'; range: string; replica: ReplicaId }
-  /** The answer, of who knows the range. */
+  /** Carries a range's descriptor, so that the recipient can create its replica. */
   | { type: 'introduction'; descriptor: RangeDescriptor }
-  /** That replica was removed from the group, for ever. */
+  /** The replica was permanently removed from the group. */
   | { type: 'gone'; range: string; replica: ReplicaId }
-  /** That range is a part of another one since that one's `version`. */
+  /** The range was merged into the range `into`, as of that range's boundary version `version`. */
   | { type: 'merged'; range: string; into: string; version: number }
   | MergeAsk
   | MergeAnswer
-  /** What the sender, who leads, has come to: its rolling hash after that entry. */
+  /** The leader's rolling hash after the entry at `index`. */
   | { type: 'audit'; range: string; index: number; hash: number }
-  /** That replica of the sender's must be replaced: it is halted, or was given up. */
+  /** The sender's replica is halted or destroyed, and must be replaced. */
   | { type: 'damaged'; range: string; replica: ReplicaId }
-  /** The sender leads, and knows that every replica has the log up to that entry. */
+  /** The leader reports that every replica has the log up to `index`, so it can be compacted. */
   | { type: 'everywhere'; range: string; index: number }
-  /** In order, or the stream is given up. `toSender`: to the store whose stream it is. */
+  /**
+   * A snapshot stream message. Reordering aborts the stream. `toSender` is set on messages to the store that sends the
+   * snapshot.
+   */
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
-/** From the leader of the left range of a merge to the one of the right range: freeze, or thaw; again until it is answered. */
+/** A request from the left range's leader to freeze or thaw the right range. It is repeated until answered. */
 export interface MergeAsk {
   type: 'merge-ask'
-  /** The right one. */
+  /** The id of the right range. */
   range: string
   left: string
-  /** Of the right one: the attempt is about no other generation. */
+  /** The right range's boundary version. The request applies only to this version. */
   version: number
-  /** Where both have their replicas. */
+  /** The stores that hold the replicas of both ranges. */
   stores: readonly string[]
   thaw: boolean
 }
 
 export interface MergeAnswer {
   type: 'merge-answer'
-  /** The left one. */
+  /** The id of the left range. */
   range: string
   right: string
   version: number
   /**
-   * `frozen`: since the entry at `index`, which all its replicas have on disk. `thawed`: this attempt can freeze it no
-   * more. `refused`: `reason`.
+   * - `frozen`: the range was frozen by the entry at `index`, which all its replicas have persisted.
+   * - `thawed`: this attempt can no longer freeze the range.
+   * - `refused`: see `reason`.
    */
   state: 'frozen' | 'thawed' | 'refused'
   descriptor: RangeDescriptor | null

@@ -8,8 +8,8 @@ import type { Absorption } from '../replica/raft-schema.ts'
 import type { Hosted } from '../replica/replica-handle.ts'
 import type { MergeAnswer, MergeAsk, Packet } from './packet.ts'
 
-/** A replica with a state, which can tell of its range. */
-interface Informed {
+/** An initialized replica, which knows its range's descriptor. */
+interface InitializedReplica {
   readonly group: Group
   readonly range: { readonly latest: RangeDescriptor }
   readonly halted: string | null
@@ -18,38 +18,40 @@ interface Informed {
 
 export interface CorrespondenceOptions {
   snapshots: Snapshots
-  /** Takes packets for another store; may lose, delay and repeat them. */
+  /** Sends packets to another store. It may lose, delay or duplicate them. */
   send(store: string, packets: readonly Packet[]): void
   replica(range: string): Hosted | undefined
-  informed(range: string): Informed | undefined
+  informed(range: string): InitializedReplica | undefined
   wake(host: Hosted): void
-  /** Somebody told of a range that has a place here. Which replica of it is gone from here for ever; 0: none. */
+  /**
+   * Handles a descriptor that may place a replica here. Returns that replica's id if it was destroyed, and otherwise 0.
+   */
   meet(descriptor: RangeDescriptor): ReplicaId | 0
-  /** The replica is no part of its group any more. */
+  /** Destroys a replica that was removed from its group. */
   remove(host: Hosted): void
-  /** What the range became a part of, as far as this store knows. */
+  /** Returns the range that `range` was merged into, if this store knows of one. */
   absorption(range: string): Absorption | null
-  /** What a range became a part of, as another store knows. */
+  /** Handles another store's report that `range` was merged into another range. */
   absorbed(range: string, proof: Absorption): void
   merge(from: string, packet: MergeAsk | MergeAnswer): void
-  /** The highest number of a replica that was here and is gone for ever; 0: none was. */
+  /** Returns the highest id of a destroyed local replica of the range, or 0 if there is none. */
   erased(range: string): ReplicaId
-  /** Takes the replica of that store out of a group that is led here. */
+  /** Removes the replica on `store` from a group that this store leads. */
   replace(range: string, store: string): void
 }
 
-/** Wishes for votes that are kept for replicas that may come. */
-const EARLY_MAX = 64
+/** Maximum vote requests buffered for replicas that do not exist here yet. */
+const BUFFERED_VOTES_MAX = 64
 
 /**
- * What this store says to others and hears from them: packets to replicas, and how replicas that do not know each other
- * get acquainted. What one turn brings for a store travels together.
+ * Routes packets between local replicas and other stores, and handles packets for replicas that are missing or removed.
+ * The packets for one store are batched per loop iteration.
  */
 export class Correspondence {
   readonly #options: CorrespondenceOptions
   readonly #outgoing = new Map<string, Packet[]>()
-  /** By range: the last wish for a vote of a replica that is not here. */
-  readonly #early = new Map<string, { from: string; message: Message }>()
+  /** The latest vote request for each range that has no local replica yet. */
+  readonly #bufferedVotes = new Map<string, { from: string; message: Message }>()
 
   constructor(options: CorrespondenceOptions) {
     this.#options = options
@@ -62,14 +64,15 @@ export class Correspondence {
   }
 
   /**
-   * A replica is here that was not. Of a split's child the parent's leader has one sooner, and campaigns at once: asked
-   * again only after its timeout, half of the keys would be without a leader for seconds.
+   * Delivers a buffered vote request to a newly opened replica. After a split, the parent's leader creates the child
+   * first and campaigns immediately. Dropping its request would leave the child without a leader for an election
+   * timeout.
    */
   opened(host: Hosted): void {
     this.#options.wake(host)
-    const early = this.#early.get(host.id)
-    this.#early.delete(host.id)
-    if (early !== undefined) this.#takeMessage(early.from, host.id, early.message)
+    const early = this.#bufferedVotes.get(host.id)
+    this.#bufferedVotes.delete(host.id)
+    if (early !== undefined) this.#onRaftMessage(early.from, host.id, early.message)
   }
 
   flush(): void {
@@ -81,11 +84,11 @@ export class Correspondence {
   take(from: string, packet: Packet): void {
     switch (packet.type) {
       case 'raft':
-        return this.#takeMessage(from, packet.range, packet.message)
+        return this.#onRaftMessage(from, packet.range, packet.message)
       case 'stranger':
-        return this.#introduce(from, packet.range, packet.replica)
+        return this.#onDescriptorRequest(from, packet.range, packet.replica)
       case 'introduction':
-        return this.#meet(from, packet.descriptor)
+        return this.#onDescriptor(from, packet.descriptor)
       case 'gone': {
         const host = this.#options.replica(packet.range)
         if (host?.group.replica === packet.replica) this.#options.remove(host)
@@ -109,13 +112,13 @@ export class Correspondence {
     }
   }
 
-  #takeMessage(from: string, range: string, message: Message): void {
+  #onRaftMessage(from: string, range: string, message: Message): void {
     const host = this.#options.replica(range)
     const arrives = host === undefined ? this.#options.snapshots.termOf(range) : null
-    if (arrives !== null) return this.#takeEarly(from, range, message, arrives)
+    if (arrives !== null) return this.#onMessageDuringInstall(from, range, message, arrives)
     const absorption = host === undefined ? this.#options.absorption(range) : null
     if (absorption !== null) return this.send(from, { type: 'merged', range, ...absorption })
-    if (host === undefined && message.type === 'vote-request') this.#keep(from, range, message)
+    if (host === undefined && message.type === 'vote-request') this.#bufferVote(from, range, message)
     if (host === undefined || host.group.replica < message.to) {
       const type = this.#options.erased(range) >= message.to ? 'damaged' : 'stranger'
       return this.send(from, { type, range, replica: message.to })
@@ -126,14 +129,16 @@ export class Correspondence {
     this.#options.wake(host)
   }
 
-  #keep(from: string, range: string, message: Message): void {
-    this.#early.delete(range)
-    this.#early.set(range, { from, message })
-    if (this.#early.size <= EARLY_MAX) return
-    for (const oldest of this.#early.keys()) return void this.#early.delete(oldest)
+  #bufferVote(from: string, range: string, message: Message): void {
+    this.#bufferedVotes.delete(range)
+    this.#bufferedVotes.set(range, { from, message })
+    if (this.#bufferedVotes.size <= BUFFERED_VOTES_MAX) return
+    for (const oldest of this.#bufferedVotes.keys()) return void this.#bufferedVotes.delete(oldest)
   }
 
-  /** Only by a leader that is well itself: where all are halted, none is worse than the others. */
+  /**
+   * Replaces a damaged replica. A halted leader does not, because the whole group may be halted for the same reason.
+   */
   #replace(from: string, range: string, replica: ReplicaId): void {
     const host = this.#options.informed(range)
     if (host === undefined || !host.group.leads || host.halted !== null) return
@@ -142,27 +147,28 @@ export class Correspondence {
   }
 
   /**
-   * A replica that is being given its state takes no part until then. But a leader that needs it for a majority must know
-   * that it is there: else it steps down, the state is given up, and the next leader begins from the start, for ever.
+   * Handles a Raft message for a replica that is installing a snapshot. Heartbeats are still acknowledged: otherwise a
+   * leader that needs this replica for its quorum would step down and abort the snapshot, and so would each successor.
    */
-  #takeEarly(store: string, range: string, message: Message, leadsIn: number): void {
+  #onMessageDuringInstall(store: string, range: string, message: Message, leadsIn: number): void {
     const { type, from: to, to: from, term } = message
     if (type === 'vote-request') {
-      // Its leader may be dead, and with it the sender: then this one's vote is needed, not the rest of the state.
-      this.#keep(store, range, message)
+      // The leader, which is sending the snapshot, may be dead. Then this replica's vote matters more than the
+      // snapshot.
+      this.#bufferVote(store, range, message)
       this.#options.snapshots.doubt(range)
     }
     if (type !== 'heartbeat' || term < leadsIn) return
-    // Of no round: nobody may read, or give out a lease, by the word of who has no state.
+    // Use round 0, so that a replica without state never counts towards confirming a read or a lease.
     this.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
   }
 
-  #meet(from: string, descriptor: RangeDescriptor): void {
+  #onDescriptor(from: string, descriptor: RangeDescriptor): void {
     const replica = this.#options.meet(descriptor)
     if (replica > 0) this.send(from, { type: 'damaged', range: descriptor.id, replica })
   }
 
-  #introduce(from: string, range: string, replica: ReplicaId): void {
+  #onDescriptorRequest(from: string, range: string, replica: ReplicaId): void {
     const host = this.#options.informed(range)
     const absorption = host === undefined ? this.#options.absorption(range) : null
     if (absorption !== null) this.send(from, { type: 'merged', range, ...absorption })

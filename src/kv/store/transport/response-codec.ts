@@ -3,17 +3,17 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { AnswerCodec } from '../../range/client-sessions.ts'
 import { ByteReader, ByteWriter } from '../../range/wire.ts'
 
-// Hot: every entry's answers are written on every replica. For six numbers V8's own serializer takes 4.5 us, this 1 us,
-// and V8's leaves an object outside of the heap behind that a collection has to visit.
+// Hot path: every replica encodes the responses of every entry. For six numbers this codec takes 1 us. V8's serializer
+// takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
 
-/** The first byte of what V8 writes is 0xff. */
+/** Distinguishes this format from V8's, whose first byte is 0xff. */
 const FORMAT = 1
 const TAG = {
   undefined: 0,
   null: 1,
   false: 2,
   true: 3,
-  /** At least 0, as a varint. */
+  /** A non-negative integer, as a varint. */
   integer: 4,
   number: 5,
   text: 6,
@@ -22,12 +22,12 @@ const TAG = {
   object: 9,
 } as const
 
-/** A half of a surrogate pair, alone, has no bytes in UTF-8. */
-const HALVES = /\p{Surrogate}/u
+/** Matches a lone surrogate, which UTF-8 cannot encode. */
+const LONE_SURROGATE = /\p{Surrogate}/u
 
 /**
- * Answers on disk and between stores: any structured value; plain ones in a form of our own, others in V8's, which a node
- * with an older Node.js may refuse.
+ * Encodes responses for the disk and the network. Plain values use a compact custom format. Other values fall back to
+ * V8's serializer, whose output an older Node.js version may reject.
  */
 export const ANSWERS: AnswerCodec = {
   encode(responses) {
@@ -47,7 +47,7 @@ export const ANSWERS: AnswerCodec = {
   },
 }
 
-/** False where a value is not plain. */
+/** Returns false if the custom format cannot represent the value. */
 function write(writer: ByteWriter, value: unknown): boolean {
   switch (typeof value) {
     case 'number':
@@ -56,7 +56,7 @@ function write(writer: ByteWriter, value: unknown): boolean {
     case 'string':
       writer.u8(TAG.text)
       writer.text(value)
-      return !HALVES.test(value)
+      return !LONE_SURROGATE.test(value)
     case 'boolean':
       writer.u8(value ? TAG.true : TAG.false)
       return true
@@ -109,7 +109,7 @@ function writeFields(writer: ByteWriter, value: object): boolean {
   writer.varint(keys.length)
   for (const key of keys) {
     writer.text(key)
-    if (HALVES.test(key) || !write(writer, (value as Record<string, unknown>)[key])) return false
+    if (LONE_SURROGATE.test(key) || !write(writer, (value as Record<string, unknown>)[key])) return false
   }
   return true
 }
@@ -147,12 +147,12 @@ function read(reader: ByteReader): unknown {
     case TAG.object:
       return readFields(reader)
   }
-  throw new BrokerError('STORAGE_FAILED', `Cannot read an answer of a range: its bytes are damaged, kind ${tag}`)
+  throw new BrokerError('STORAGE_FAILED', `Cannot decode a range response: the data is corrupt (tag ${tag})`)
 }
 
 function readFields(reader: ByteReader): Record<string, unknown> {
   const fields: [string, unknown][] = []
   for (let left = reader.varint(); left > 0; left--) fields.push([reader.text(), read(reader)])
-  // Unlike assignments this makes own fields of all names, `__proto__` too.
+  // Unlike assignment, `fromEntries` creates an own property even for `__proto__`.
   return Object.fromEntries(fields)
 }
