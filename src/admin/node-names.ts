@@ -3,7 +3,7 @@ import type { HostId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { ID_LETTERS, membersNamed } from '../cluster/resolve-member.ts'
 
-/** Nodes by the names that operators give them. */
+/** Translates between node ids and the node names that operators use. */
 export class Names {
   readonly #members: () => readonly Member[]
 
@@ -11,14 +11,16 @@ export class Names {
     this.#members = members
   }
 
-  /** With the beginning of its id where others have the same name; the id itself where its node is not known any more. */
+  /**
+   * Returns a node's name, with an id prefix appended if the name is ambiguous. Returns the id if the node is unknown.
+   */
   of(id: string): string {
     const members = this.#members()
     const name = members.find((member) => member.id === id)?.name
-    return name === undefined ? id : told(members, id, name)
+    return name === undefined ? id : displayName(members, id, name)
   }
 
-  /** The node of that name, of that id, or whose id begins so: see {@link membersNamed}. */
+  /** Finds a node by name, id or id prefix (see {@link membersNamed}). Throws unless exactly one matches. */
   find(nameOrId: string): HostId {
     const members = this.#members().filter(({ state }) => state !== 'left')
     const found = membersNamed(members, nameOrId)
@@ -29,19 +31,20 @@ export class Names {
       throw new BrokerError('INVALID_ARGUMENT', message)
     }
     const known = [...new Set(members.map(({ name }) => name))].join(', ')
-    throw new BrokerError('NOT_FOUND', `There is no node "${nameOrId}"; there are ${known}`)
+    throw new BrokerError('NOT_FOUND', `Unknown node "${nameOrId}"; the nodes are ${known}`)
   }
 
-  /** Names in place of ids, in sentences. */
+  /** Replaces every node id in the text with the node's name. */
   inText(text: string): string {
     const members = this.#members()
     let named = text
-    for (const { id, name } of members) if (named.includes(id)) named = named.replaceAll(id, told(members, id, name))
+    for (const { id, name } of members)
+      if (named.includes(id)) named = named.replaceAll(id, displayName(members, id, name))
     return named
   }
 }
 
-function told(members: readonly Member[], id: string, name: string): string {
+function displayName(members: readonly Member[], id: string, name: string): string {
   const isShared = members.some((other) => other.name === name && other.id !== id && other.state !== 'left')
   return isShared ? `${name} (${id.slice(0, ID_LETTERS)})` : name
 }

@@ -1,17 +1,19 @@
 import { isIPv6 } from 'node:net'
 import type { Clock } from '../base/clock.ts'
 
-/** Wrong tokens that an address may send at once. */
+/** Failed attempts that an address may make in a burst. */
 const BURST = 10
-/** One is forgiven in this time. */
-const FORGIVEN_MS = 1_000
-/** Addresses that are watched; beyond that the one that was quiet longest is forgotten. */
+/** The allowance of an address grows by one attempt in this time. */
+const REFILL_MS = 1_000
+/** Maximum tracked addresses. Above it, the address whose last failure is oldest is evicted. */
 const ADDRESSES_MAX = 10_000
 
-/** Slows down who tries tokens: after a burst one a second is looked at, whatever it is. */
+/**
+ * Throttles token guessing per address. After a burst of failures, only one token per second is checked, valid or not.
+ */
 export class Guesses {
   readonly #clock: Clock
-  /** By address: when its last guess is forgiven. */
+  /** Per address, the monotonic time at which its full allowance is restored. */
   readonly #untilMs = new Map<string, number>()
 
   constructor(clock: Clock) {
@@ -20,14 +22,14 @@ export class Guesses {
 
   tooMany(address: string): boolean {
     const untilMs = this.#untilMs.get(keyOf(address)) ?? 0
-    return untilMs - this.#clock.monotonic() > (BURST - 1) * FORGIVEN_MS
+    return untilMs - this.#clock.monotonic() > (BURST - 1) * REFILL_MS
   }
 
-  /** Counts a wrong one. True: that was the last which is looked at for now. */
+  /** Records a failed attempt. Returns true if the address is now throttled. */
   count(address: string): boolean {
     const nowMs = this.#clock.monotonic()
     const key = keyOf(address)
-    const untilMs = Math.max(this.#untilMs.get(key) ?? 0, nowMs) + FORGIVEN_MS
+    const untilMs = Math.max(this.#untilMs.get(key) ?? 0, nowMs) + REFILL_MS
     this.#untilMs.delete(key)
     this.#untilMs.set(key, untilMs)
     if (this.#untilMs.size > ADDRESSES_MAX) this.#untilMs.delete(this.#untilMs.keys().next().value!)
@@ -35,7 +37,7 @@ export class Guesses {
   }
 }
 
-/** Whoever has one IPv6 address has 2^64 of them. */
+/** Groups IPv6 addresses by their /64 prefix, because one host usually controls a whole /64. */
 function keyOf(address: string): string {
   if (!isIPv6(address) || address.startsWith('::ffff:')) return address
   const [head = '', tail = ''] = address.split('::')

@@ -7,12 +7,12 @@ import { Guesses } from './auth-throttle.ts'
 import { HttpError } from './problems.ts'
 import { API_ROLES, type ApiCaller, type ApiRequest, type ApiRoute } from './routes.ts'
 
-/** A token, and what whoever has it may do. */
+/** An API token with the permissions that it grants. */
 export interface ApiToken extends ApiCaller {
   token: string
 }
 
-/** What a request shows of who sends it: the peer's address, and headers as they came. */
+/** The parts of a request that authentication uses: the peer address and raw headers. */
 export interface Signs {
   address: string
   authorization: string | undefined
@@ -20,41 +20,48 @@ export interface Signs {
   origin: string | undefined
 }
 
-/** Whoever reaches an address where no token is asked for. */
-const ANYBODY: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
+/** The caller of every request when no tokens are configured. */
+const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 
-/** Knows callers by their tokens. */
+/** Authenticates API requests by their bearer token. */
 export class Callers {
   readonly #tokens: readonly { digest: Buffer; caller: ApiCaller }[]
-  readonly #guesses: Guesses
+  readonly #throttle: Guesses
   readonly #log: Logger
 
-  /** Without tokens everybody may do everything: the configuration allows that on loopback only. */
+  /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
   constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger) {
     this.#tokens = tokens.map(({ token, name, role, tenant }) => {
       return { digest: digestOf(token), caller: { name, role, tenant } }
     })
-    this.#guesses = new Guesses(clock)
+    this.#throttle = new Guesses(clock)
     this.#log = log
   }
 
-  /** Throws where it is nobody known. */
+  /** Returns the caller, or throws if authentication fails. */
   identify({ address, authorization, host, origin }: Signs): ApiCaller {
-    if (this.#tokens.length === 0) return anybody(host, origin)
+    if (this.#tokens.length === 0) return anonymousCaller(host, origin)
     const given = /^Bearer +(\S+) *$/i.exec(authorization ?? '')?.[1]
     if (given === undefined) {
-      throw new HttpError('TOKEN_NEEDED', 'Send a token: "Authorization: Bearer TOKEN" (api.token, api.tokens)')
+      throw new HttpError(
+        'TOKEN_NEEDED',
+        'Missing token: send the header "Authorization: Bearer TOKEN" (see api.token and api.tokens)',
+      )
     }
-    if (this.#guesses.tooMany(address)) {
-      throw new HttpError('TOO_MANY_GUESSES', `Too many wrong tokens came from ${address}: wait a second`)
+    if (this.#throttle.tooMany(address)) {
+      throw new HttpError('TOO_MANY_GUESSES', `Too many invalid tokens from ${address}: retry in a second`)
     }
     const caller = this.#find(given)
     if (caller !== null) return caller
-    if (this.#guesses.count(address)) this.#log.warn({ address }, 'Wrong tokens for the HTTP API come from one address')
-    throw new HttpError('TOKEN_NEEDED', 'The token is not known here: see api.token and api.tokens')
+    if (this.#throttle.count(address))
+      this.#log.warn({ address }, 'HTTP API authentication failed repeatedly: throttling the address')
+    throw new HttpError(
+      'TOKEN_NEEDED',
+      'Invalid token: it matches neither api.token nor any of api.tokens on this node',
+    )
   }
 
-  /** Compares with all, so that the time tells nothing of any. */
+  /** Always compares with every token, so that the response time reveals nothing about them. */
   #find(token: string): ApiCaller | null {
     const digest = digestOf(token)
     let found: ApiCaller | null = null
@@ -63,7 +70,7 @@ export class Callers {
   }
 }
 
-/** The one place that says who may use a route. */
+/** Throws NOT_AUTHORIZED unless the caller may use the route. All route authorization is decided here. */
 export function checkAllowed(
   caller: ApiCaller,
   { path, role, overTenant }: Pick<ApiRoute, 'path' | 'role' | 'overTenant'>,
@@ -72,36 +79,44 @@ export function checkAllowed(
   const { name, tenant } = caller
   const ofTenant = path.startsWith('/tenants/:tenant/') || path === '/tenants/:tenant'
   if (tenant !== null && !(ofTenant && params.tenant === tenant)) {
-    throw refusal(`The token "${name}" is for tenant "${tenant}": it reaches what is below /tenants/${tenant} alone`)
+    throw notAuthorized(
+      `The token "${name}" is restricted to tenant "${tenant}": it can only access paths under /tenants/${tenant}`,
+    )
   }
   if (tenant !== null && overTenant) {
-    throw refusal(`This is not for tenants to decide: it needs a token of no tenant, and "${name}" is for "${tenant}"`)
+    throw notAuthorized(
+      `This operation requires a cluster-wide token, but "${name}" is restricted to tenant "${tenant}"`,
+    )
   }
   if (API_ROLES.indexOf(caller.role) < API_ROLES.indexOf(role)) {
-    throw refusal(`This needs the role "${role}": the token "${name}" has "${caller.role}"`)
+    throw notAuthorized(
+      `This operation requires the role "${role}", but the token "${name}" has the role "${caller.role}"`,
+    )
   }
 }
 
 /**
- * Any web page can make a browser of this machine ask 127.0.0.1, also under a name of its own (DNS rebinding). Such
- * requests show by their headers.
+ * Admits a request without a token, unless a web page may have sent it. Any page can make a local browser call
+ * 127.0.0.1, even under the page's own host name (DNS rebinding). The Host and Origin headers reveal such requests.
  */
-function anybody(host = '', origin: string | undefined): ApiCaller {
-  const asked = host.replace(/:\d+$/, '')
-  if (!isLoopback(asked)) {
-    throw refusal(`Without api.token this answers as 127.0.0.1 or localhost only, not as "${asked}": set api.token`)
+function anonymousCaller(host = '', origin: string | undefined): ApiCaller {
+  const hostName = host.replace(/:\d+$/, '')
+  if (!isLoopback(hostName)) {
+    throw notAuthorized(
+      `Without api.token, the Host header must be 127.0.0.1 or localhost, not "${hostName}": set api.token`,
+    )
   }
   if (origin !== undefined && origin.replace(/^https?:\/\//, '') !== host) {
-    throw refusal('Without api.token this answers no other web pages: set api.token')
+    throw notAuthorized('Without api.token, cross-origin requests are rejected: set api.token')
   }
-  return ANYBODY
+  return ANONYMOUS
 }
 
-function refusal(message: string): BrokerError {
+function notAuthorized(message: string): BrokerError {
   return new BrokerError('NOT_AUTHORIZED', message)
 }
 
-/** Equal lengths, so that the comparison tells nothing of the token's. */
+/** Digests all have the same length, so comparing them does not leak the length of a token. */
 function digestOf(token: string): Buffer {
   return createHash('sha256').update(token).digest()
 }

@@ -20,7 +20,7 @@ td, th { padding: .15rem .8rem .15rem 0; text-align: left; vertical-align: top }
 tr:target { background: #fd06 }
 `
 
-/** All that the page may do: to look as it looks. */
+/** The Content-Security-Policy of the page. It allows only the inline style sheet. */
 export const PAGE_POLICY = [
   "default-src 'none'",
   `style-src 'sha256-${createHash('sha256').update(STYLE).digest('base64')}'`,
@@ -28,8 +28,8 @@ export const PAGE_POLICY = [
 ].join('; ')
 
 /**
- * The routes for people: one page without scripts, which needs no other.
- * @param origin of the node, as the reader reaches it: its examples can be run
+ * Renders the API reference as one self-contained HTML page without scripts.
+ * @param origin the URL at which the reader reaches this node, so that the curl examples work
  */
 export function docsPage(routes: readonly ApiRoute[], origin: string): string {
   const tags = tagsOf(routes)
@@ -40,10 +40,11 @@ export function docsPage(routes: readonly ApiRoute[], origin: string): string {
 <title>FlockMQ: HTTP API</title>
 <style>${STYLE}</style>
 <h1>FlockMQ: HTTP API</h1>
-<p>Any node answers for the whole cluster. Programs read <a href="/api/docs/openapi.json">openapi.json</a> (OpenAPI 3.1).
-<p>Send a token with <code>Authorization: Bearer TOKEN</code>: <code>api.token</code> may do everything, each of
-<code>api.tokens</code> what its role allows. A role has all before it: ${API_ROLES.join(', ')}. A token of one tenant
-reaches what is below <code>/api/v1/tenants/TENANT</code> alone.
+<p>Any node serves requests for the whole cluster. This reference is also available as
+<a href="/api/docs/openapi.json">openapi.json</a> (OpenAPI 3.1).
+<p>Authenticate with <code>Authorization: Bearer TOKEN</code>. <code>api.token</code> has full access, and each entry of
+<code>api.tokens</code> has a role. Each role includes the ones before it: ${API_ROLES.join(', ')}. A token
+restricted to one tenant can only access paths under <code>/api/v1/tenants/TENANT</code>.
 <nav>${[...tags, 'problems'].map((tag) => `<a href="#${html(tag)}">${html(tag)}</a>`).join('')}</nav>
 ${tags.map((tag) => section(tag, routes, origin)).join('')}
 ${problems()}
@@ -62,29 +63,29 @@ function section(tag: string, routes: readonly ApiRoute[], origin: string): stri
 function operation(route: ApiRoute, origin: string): string {
   const { method, role, summary, params = {}, query = {}, needs = [], body, result, overTenant } = route
   const path = `/api/v1${route.path}`
-  const whose = overTenant ? ', of a token for all tenants' : ''
+  const scope = overTenant ? ' and a cluster-wide token' : ''
   const parts = [
-    `<p><small>Needs the role ${role}${whose}.</small>`,
+    `<p><small>Needs the role ${role}${scope}.</small>`,
     fields('Path', params),
     fields('Query', query, needs),
   ]
   if (body === 'bytes') parts.push('<p>Body: any bytes.')
   else if (body !== undefined) parts.push(schema('Body', body))
   parts.push(example({ method, token: true, body, needs }, origin + path))
-  if (result !== undefined) parts.push(schema('stream' in route ? 'Events' : 'Answer', result))
+  if (result !== undefined) parts.push(schema('stream' in route ? 'Events' : 'Response', result))
   return `<details><summary><b class="method">${method}</b><code>${html(path)}</code> ${html(summary)}</summary>
 ${parts.join('\n')}</details>`
 }
 
 function fields(title: string, properties: Readonly<Record<string, Schema>>, required: readonly string[] = []): string {
   const rows = Object.entries(properties).map(([name, { description = '', ...rest }]) => {
-    const needed = required.includes(name) ? ', needed' : ''
+    const needed = required.includes(name) ? ', required' : ''
     return `<tr><td><code>${html(name)}</code><td>${html(kindOf(rest))}${needed}<td>${html(String(description))}`
   })
   return rows.length === 0 ? '' : `<table><tr><th>${title}<th><th>${rows.join('')}</table>`
 }
 
-/** One level as a table; what lies deeper as it is written. */
+/** Renders a flat object schema as a table, and a nested one as JSON. */
 function schema(title: string, given: Schema): string {
   const { properties, required } = given as { properties?: Record<string, Schema>; required?: readonly string[] }
   const flat = properties !== undefined && Object.values(properties).every((field) => isPlain(field))
@@ -102,15 +103,15 @@ function kindOf({ type, enum: choices, minimum, maximum, default: otherwise }: S
   return `${kind}${range}${otherwise === undefined ? '' : `, default ${otherwise}`}`
 }
 
-interface Asked {
+interface ExampleRequest {
   method: ApiRoute['method']
   token: boolean
   body?: ApiRoute['body'] | undefined
   needs?: readonly string[]
 }
 
-/** A command to copy; what is in capitals is the reader's to fill in. */
-function example({ method, token, body, needs = [] }: Asked, url: string): string {
+/** Renders a curl command. Words in capitals are placeholders. */
+function example({ method, token, body, needs = [] }: ExampleRequest, url: string): string {
   const parts = ['curl']
   if (method !== 'GET') parts.push(`-X ${method}`)
   if (token) parts.push('-H "Authorization: Bearer $TOKEN"')
@@ -122,7 +123,7 @@ function example({ method, token, body, needs = [] }: Asked, url: string): strin
   return `<pre>${html(parts.join(' '))}</pre>`
 }
 
-/** JSON with all that is required. */
+/** Returns sample JSON with every required field. */
 function sample(name: string, given: Schema): string {
   const { type, enum: choices, required = [], properties = {}, items, minProperties } = given as Described
   if (type === 'array') return `[${sample(name, items ?? {})}]`
@@ -145,8 +146,8 @@ function problems(): string {
   const rows = Object.entries(PROBLEMS).map(([code, { status, title }]) => {
     return `<tr id="${code}"><td>${status}<td><code>${code}</code><td>${title}`
   })
-  return `<h2 id="problems">problems</h2><p>A failure is <code>application/problem+json</code> (RFC 9457): <code>detail</code>
-says what to do, and <code>code</code> is for programs.<table><tr><th>Status<th>Code<th>${rows.join('')}</table>`
+  return `<h2 id="problems">problems</h2><p>Errors are <code>application/problem+json</code> (RFC 9457): <code>detail</code>
+explains the error, and <code>code</code> identifies it for programs.<table><tr><th>Status<th>Code<th>${rows.join('')}</table>`
 }
 
 function html(text: string): string {

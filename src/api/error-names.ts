@@ -2,9 +2,9 @@ import type { Names } from '../admin/node-names.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { ApiRoute } from './index.ts'
 
-/** The same routes: where they fail, operators read the names of nodes in place of their ids. */
+/** Wraps routes so that their error messages show node names instead of node ids. */
 export function namingRoutes(routes: readonly ApiRoute[], names: Pick<Names, 'inText'>): ApiRoute[] {
-  const told = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
+  const withNames = async <Answer>(answer: () => Answer | Promise<Answer>): Promise<Answer> => {
     try {
       return await answer()
     } catch (error) {
@@ -13,7 +13,7 @@ export function namingRoutes(routes: readonly ApiRoute[], names: Pick<Names, 'in
     }
   }
   return routes.map((route) => {
-    if ('answer' in route) return { ...route, answer: (request) => told(() => route.answer(request)) }
-    return { ...route, stream: (request, sink) => told(() => route.stream(request, sink)) }
+    if ('answer' in route) return { ...route, answer: (request) => withNames(() => route.answer(request)) }
+    return { ...route, stream: (request, sink) => withNames(() => route.stream(request, sink)) }
   })
 }

@@ -24,26 +24,26 @@ export type { EventSink } from './sse.ts'
 
 export interface ApiOptions {
   host: string
-  /** 0 takes any free one. */
+  /** 0 picks a free port. */
   port: number
-  /** None = open to whoever reaches the address; the configuration allows that on loopback only. */
+  /** If empty, requests are not authenticated. The configuration allows that only on a loopback address. */
   tokens: readonly ApiToken[]
-  /** Paths of PEM files; null, null: HTTP. */
+  /** Paths of PEM files. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
-  /** True: health and figures alone; what is below /api is refused. */
+  /** If true, serves only the health probes and metrics, and rejects everything under /api. */
   probesOnly?: boolean
   clock: Clock
   log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: `log`. */
   handshakeLog?: Logger
   health(): Health
-  /** What there is below /api/v1. */
+  /** The routes under /api/v1. */
   routes: readonly ApiRoute[]
   metrics: readonly MetricSource[]
 }
 
 export interface Api {
-  /** Such as `http://127.0.0.1:8091`. */
+  /** The base URL, such as `http://127.0.0.1:8091`. */
   address: string
   /** Certificate metrics, for the caller to add to the node's; null without TLS. */
   metrics: MetricSource | null
@@ -51,10 +51,13 @@ export interface Api {
 }
 
 const TOKEN_CHARS_MIN = 16
-/** After the start, all code is loaded: the files may be those of the next version by the time of the first request. */
+/**
+ * Delay before the lazily imported validator is preloaded. Waiting for the first request is unsafe, because an upgrade
+ * may have replaced the installed files by then.
+ */
 const LOAD_MS = 1_000
 
-/** The HTTP side of a node: health, readiness, metrics, and the routes that it is given. */
+/** Starts the node's HTTP server: health and readiness probes, metrics, and the given routes. */
 export async function startApi(options: ApiOptions): Promise<Api> {
   const { clock, log, tokens, host, port } = options
   warnOfExposure(options)
@@ -91,23 +94,26 @@ export async function startApi(options: ApiOptions): Promise<Api> {
 }
 
 function refuseApi(): never {
-  throw new BrokerError('NOT_FOUND', 'node.roles of this node is without "api": ask another node of the cluster')
+  throw new BrokerError(
+    'NOT_FOUND',
+    'This node does not serve the API because its node.roles lacks "api": send the request to another node',
+  )
 }
 
-/** Tokens are as good as what they protect, and are sent with each request. */
+/** Warns if a non-loopback listener accepts tokens in clear text, or if a token is short. */
 function warnOfExposure({ host, tls, tokens, log }: ApiOptions): void {
   if (isLoopback(host)) return
   if (tls.cert === null) {
-    log.warn({ host }, 'The HTTP API takes tokens without TLS: set api.tls, or let only a proxy that has TLS reach it')
+    log.warn({ host }, 'HTTP API accepts tokens without TLS: set api.tls, or expose it only through a TLS proxy')
   }
   for (const { name, token } of tokens) {
     if (token.length >= TOKEN_CHARS_MIN) continue
-    log.warn({ name }, 'A token of the HTTP API is short enough to be guessed: take one of `openssl rand -hex 24`')
+    log.warn({ name }, 'HTTP API token is short enough to guess: generate one with `openssl rand -hex 24`')
   }
 }
 
 function addProbes(server: FastifyInstance, { health }: ApiOptions, exposition: Exposition): void {
-  // Load balancers and supervisors hold no token.
+  // The probes are unauthenticated, because load balancers and supervisors have no token.
   server.get('/healthz', guarded('anybody'), () => ({ status: 'ok' }))
   server.get('/readyz', guarded('anybody'), ({ query }, reply) => {
     const current = health()
@@ -120,7 +126,7 @@ function addProbes(server: FastifyInstance, { health }: ApiOptions, exposition: 
   })
 }
 
-/** Open to everybody: a browser sends no token, and it says nothing of this cluster. */
+/** The documentation is unauthenticated: browsers send no token, and it reveals nothing about this cluster. */
 function addDocs(server: FastifyInstance, routes: readonly ApiRoute[]): void {
   server.get('/api/docs', guarded('anybody'), ({ protocol, host }, reply) => {
     return reply

@@ -2,10 +2,10 @@ import { PROBLEM_TYPE, PROBLEMS } from './problems.ts'
 import { API_ROLES, type ApiRole, type ApiRoute, type Schema } from './routes.ts'
 import { closed } from './validation.ts'
 
-/** Beside `/api/v1`, for machines. */
+/** A health or metrics endpoint outside `/api/v1`. */
 interface Probe {
   url: string
-  /** Null: nobody is asked for a token. */
+  /** Null if no token is required. */
   role: ApiRole | null
   summary: string
   content: Readonly<Record<string, { schema: Schema }>>
@@ -22,29 +22,29 @@ export const PROBES: readonly Probe[] = [
   {
     url: '/healthz',
     role: null,
-    summary: 'Says that the process answers.',
+    summary: 'Liveness probe: responds 200 while the process is running.',
     content: ofJson({ status: { const: 'ok' } }),
   },
   {
     url: '/readyz',
     role: null,
     summary:
-      'Reports whether to send clients to this node: 200 (possibly degraded) or 503. With ?draining=404, a draining node responds 404.',
+      'Readiness probe: responds 200 if the node can serve clients (possibly degraded), otherwise 503. With ?draining=404, a draining node responds 404.',
     content: ofJson({ ready: { type: 'boolean' }, degraded: { type: 'boolean' }, draining: { const: true }, reasons }),
   },
   {
     url: '/metrics',
     role: 'read',
-    summary: 'Gives all figures of this node, for Prometheus.',
+    summary: 'Returns the metrics of this node in the Prometheus text format.',
     content: { 'text/plain': { schema: { type: 'string' } } },
   },
 ]
 
-const DESCRIPTION = `Any node answers for the whole cluster. Each path needs a role, and a role has all before it:
-${API_ROLES.join(', ')}. A token of one tenant reaches that tenant's paths alone, and none with \`x-over-tenant\`.
-Failures are problems (RFC 9457); programs go by their \`code\`.`
+const DESCRIPTION = `Any node serves requests for the whole cluster. Each route requires a role, and each role includes the ones before it:
+${API_ROLES.join(', ')}. A token restricted to one tenant can only access that tenant's paths, except those marked \`x-over-tenant\`.
+Errors are RFC 9457 problem details. Programs should check their \`code\`.`
 
-/** What there is, as OpenAPI 3.1: made from the routes themselves. */
+/** Generates the OpenAPI 3.1 document from the route definitions. */
 export function openApi(routes: readonly ApiRoute[]): object {
   const paths: Record<string, Record<string, object>> = {}
   for (const { url, role, summary, content } of PROBES) {
@@ -68,7 +68,7 @@ export function openApi(routes: readonly ApiRoute[]): object {
       schemas: { Problem: PROBLEM_SCHEMA },
       responses: {
         Problem: {
-          description: 'What failed, and what to do',
+          description: 'An error, as RFC 9457 problem details',
           content: { [PROBLEM_TYPE]: { schema: { $ref: '#/components/schemas/Problem' } } },
         },
       },
@@ -89,7 +89,7 @@ const PROBLEM_SCHEMA = {
     type: { type: 'string', format: 'uri-reference' },
     title: { type: 'string' },
     status: { type: 'integer' },
-    detail: { type: 'string', description: 'What failed, and what to do' },
+    detail: { type: 'string', description: 'What failed and how to fix it' },
     code: { enum: Object.keys(PROBLEMS) },
   },
 }
@@ -104,10 +104,13 @@ function operationOf(route: ApiRoute): object {
   })
   return {
     ...{ operationId: nameOf(method, path), tags: [tag], summary, 'x-role': role },
-    ...(overTenant && { 'x-over-tenant': true, description: 'A token of one tenant is refused, whatever its role.' }),
+    ...(overTenant && {
+      'x-over-tenant': true,
+      description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its role.',
+    }),
     parameters: [...inPath, ...inQuery],
     ...(body === undefined ? {} : { requestBody: bodyOf(body) }),
-    responses: { 200: { description: 'Done', content: answerOf(route) }, default: PROBLEM },
+    responses: { 200: { description: 'Done', content: responseOf(route) }, default: PROBLEM },
   }
 }
 
@@ -117,16 +120,16 @@ function bodyOf(body: Schema | 'bytes'): object {
   return { required, content: { 'application/json': { schema: closed(body) } } }
 }
 
-function answerOf(route: ApiRoute): object {
+function responseOf(route: ApiRoute): object {
   const { result } = route
   if ('stream' in route) {
-    const schema = { type: 'string', description: 'Server-sent events: `event` and, as JSON, `data`' }
+    const schema = { type: 'string', description: 'Server-sent events. Each has an `event` name and JSON `data`.' }
     return { 'text/event-stream': { schema: result === undefined ? schema : { ...schema, 'x-events': result } } }
   }
   return { 'application/json': { schema: result ?? { type: 'object' } } }
 }
 
-/** `GET /ranges/:id` is `getRangesById`: for generated clients. */
+/** Derives the operationId that client generators use: `GET /ranges/:id` becomes `getRangesById`. */
 function nameOf(method: string, path: string): string {
   const words = path.split(/[/-]/).filter((word) => word !== '')
   const names = words.map((word) => (word.startsWith(':') ? `By${capital(word.slice(1))}` : capital(word)))

@@ -2,77 +2,86 @@ import type { TenantId } from '../base/ids.ts'
 import type { EventSink } from './sse.ts'
 
 /**
- * What callers may do, each with all before it: look; publish and read messages; look after clients and nodes; change the
- * cluster, and what tenants may.
+ * API roles in ascending order; each includes the ones before it. `read` views state, `publish` sends and reads
+ * messages, `operate` manages clients and nodes, and `admin` changes the cluster and tenant settings.
  */
 export const API_ROLES = ['read', 'publish', 'operate', 'admin'] as const
 export type ApiRole = (typeof API_ROLES)[number]
 
-/** Who asks. */
+/** The authenticated sender of a request. */
 export interface ApiCaller {
-  /** Of the token, for logs; never the token. */
+  /** The token's name, for logs. It is never the secret itself. */
   name: string
   role: ApiRole
-  /** Null: all tenants, and what belongs to none. */
+  /** The tenant that the token is restricted to, or null for a cluster-wide token. */
   tenant: TenantId | null
 }
 
 export interface ApiRequest {
   params: Readonly<Record<string, string>>
-  /** As they came, and as `query` of the route allows. */
+  /** The raw query parameters, validated against the route's `query`. */
   query: Readonly<Record<string, string | undefined>>
-  /** Of JSON, as `body` of the route allows, or a Buffer; null: there is none. */
+  /** The parsed JSON body, validated against the route's `body`, or a Buffer. Null if the request has no body. */
   body: unknown
   caller: ApiCaller
 }
 
-/** JSON Schema, as OpenAPI 3.1 has it. An object takes the fields that it names, and no others unless it says so. */
+/**
+ * A JSON Schema in the OpenAPI 3.1 dialect. Objects reject unlisted fields unless `additionalProperties` allows them.
+ */
 export type Schema = Readonly<Record<string, unknown>>
 
-/** How a path below `/api/v1` is found, documented and guarded. */
-interface RoutePlace {
+/** The routing, authorization and documentation metadata of a route under `/api/v1`. */
+interface RouteMetadata {
   method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /**
-   * With `:name` for what varies. What belongs to a tenant is below `/tenants/:tenant`: callers of one tenant reach
-   * that tenant's paths and no others.
+   * The path, with `:name` for parameters. Tenant resources are under `/tenants/:tenant`, and a token restricted to one
+   * tenant can access only that tenant's paths.
    */
   path: string
-  /** The least that the caller's role must be. */
+  /** The minimum role required. */
   role: ApiRole
-  /** True: it is decided over the tenant, such as a quota, and not by it: callers of one tenant are refused. */
+  /**
+   * Set if the route controls what a tenant is allowed, such as its quotas. Tokens restricted to a tenant are rejected.
+   */
   overTenant?: true
-  /** Section of the documentation, such as `ranges`. */
+  /** The documentation section, such as `ranges`. */
   tag: string
-  /** What it does, in one sentence. */
+  /** What the route does, in one sentence. */
   summary: string
-  /** Of what varies in the path, where there is more to say than its name. */
+  /** Schemas of the path parameters that need more documentation than their name. */
   params?: Readonly<Record<string, Schema>>
-  /** Of the query's parameters by name; unknown ones are refused. Absent: it takes none. */
+  /** Schemas of the query parameters. Any other parameter is rejected. */
   query?: Readonly<Record<string, Schema>>
-  /** Of the query's parameters those without which it refuses, and says why. */
+  /** The required query parameters. This only documents them: the handler rejects a request that lacks one. */
   needs?: readonly string[]
-  /** Of the JSON body, checked before the call; `bytes`: of any type, given as a Buffer. Absent: it takes none. */
+  /**
+   * Schema of the JSON body, validated before the handler runs. `bytes` accepts any content type as a Buffer. If
+   * absent, a body is rejected.
+   */
   body?: Schema | 'bytes'
-  /** Longest body, in bytes; default 64 KiB. */
+  /** Maximum body size in bytes (default: 64 KiB). */
   bodyBytesMax?: number
-  /** Of the answer: documentation, not a filter. */
+  /** Schema of the response. It is only documentation, and does not filter the response. */
   result?: Schema
 }
 
-/** What is shown, or done, at a path below `/api/v1`. */
-export type ApiRoute = AnswerRoute | StreamRoute
+/** A route under `/api/v1`, which returns either one JSON response or an event stream. */
+export type ApiRoute = JsonRoute | StreamRoute
 
-interface AnswerRoute extends RoutePlace {
-  /** A BrokerError is answered as a problem, with its message, its code, and the status that fits it. */
+interface JsonRoute extends RouteMetadata {
+  /**
+   * Handles the request. A thrown BrokerError becomes a problem response with its message, code and matching status.
+   */
   answer(request: ApiRequest): object | Promise<object>
 }
 
-/** What goes on, told by server-sent events. `result`: of the events' data, by the names of the events. */
-interface StreamRoute extends RoutePlace {
+/** A route that streams server-sent events. Its `result` describes the data of each event, by event name. */
+interface StreamRoute extends RouteMetadata {
   method: 'GET'
   /**
-   * Begins to tell. What it returns is called once, when there is nobody left to tell: the reader has left, this node
-   * stops, or `sink.end` was called. A BrokerError thrown before the first event is answered as elsewhere.
+   * Starts the stream and returns a cleanup function. That function is called once, when the client disconnects, this
+   * node stops, or `sink.end` is called. A BrokerError thrown before the first event becomes a problem response.
    */
   stream(request: ApiRequest, sink: EventSink): (() => void) | Promise<() => void>
 }

@@ -10,22 +10,24 @@ import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
 import { Validation } from './validation.ts'
 
-/** A client id, MQTT's longest, with each byte percent-encoded. */
+/** Fits the longest MQTT client id with every byte percent-encoded. */
 const PARAM_CHARS_MAX = 3 * 65_535
 const HEADER_BYTES_MAX = PARAM_CHARS_MAX + 16_384
 const BODY_BYTES_MAX = 65_536
-/** Of all requests together that are not answered yet. */
+/** Maximum total body size of all requests in progress. */
 const BODIES_BYTES_MAX = 64 * 1024 * 1024
 
-/** Who may use a path; `anybody`: no token is looked at. */
+/** The authorization rule of a path. `anybody` skips authentication. */
 type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant'> | 'anybody'
 
-/** Fastify's own compilers of schemas, which need not be loaded: no route has one, {@link Validation} looks at requests. */
+/**
+ * Replaces Fastify's schema compilers, so that they are never loaded. {@link Validation} validates requests instead.
+ */
 const noCompiler = (): never => {
-  throw new InvariantError('Routes are given to Fastify without schemas')
+  throw new InvariantError('Routes must be registered with Fastify without schemas')
 }
 
-/** Beside the routes there are few paths; each says who may use it. */
+/** Returns the Fastify route options that attach an authorization rule to a path. */
 export const guarded = (guard: Guard) => ({ config: { guard } })
 
 export interface TlsFiles {
@@ -33,7 +35,7 @@ export interface TlsFiles {
   key: Buffer
 }
 
-/** HTTP without paths: who asks is known, and what fails is a problem. */
+/** Creates a server without routes. It authenticates every request and converts errors to problem responses. */
 export function createServer(callers: Callers, tls: TlsFiles | null, log: Logger): FastifyInstance {
   const http = { maxHeaderSize: HEADER_BYTES_MAX }
   const server = Fastify({
@@ -43,9 +45,9 @@ export function createServer(callers: Callers, tls: TlsFiles | null, log: Logger
     requestTimeout: 10_000,
     routerOptions: { maxParamLength: PARAM_CHARS_MAX },
     schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
-    // Stops at once, although scrapers keep their connections open.
+    // Otherwise the keep-alive connections of scrapers would delay shutdown.
     forceCloseConnections: true,
-    clientErrorHandler: answerBrokenRequest,
+    clientErrorHandler: rejectMalformedRequest,
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, problemOfError(error)!),
   }) as FastifyInstance
   server.decorateRequest('caller', null)
@@ -64,14 +66,14 @@ export function createServer(callers: Callers, tls: TlsFiles | null, log: Logger
     const problem = problemOfError(error)
     if (problem !== null) return sendProblem(reply, problem)
     const path = request.routeOptions.url
-    log.error({ err: error, method: request.method, path }, 'The HTTP API failed at a request')
-    return sendProblem(reply, problemOf('INTERNAL', 'The node failed at this request: its log says why'))
+    log.error({ err: error, method: request.method, path }, 'HTTP API request failed with an unexpected error')
+    return sendProblem(reply, problemOf('INTERNAL', "The request failed with an unexpected error: see the node's log"))
   })
   readBodies(server)
   return server
 }
 
-/** The routes below `/api/v1`, and what is answered where there is none. */
+/** Registers the routes under `/api/v1`, and the 404 and 405 responses. */
 export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], streams: Streams): void {
   for (const route of routes) if (route.body !== 'bytes') addRoute(server, route, streams)
   void server.register(async (scope) => {
@@ -81,12 +83,12 @@ export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], 
   })
   server.setNotFoundHandler(async ({ method, url }, reply) => {
     const path = url.split('?', 1)[0]!
-    const methods = routes.filter((route) => fits(`/api/v1${route.path}`, path)).map((route) => route.method)
+    const methods = routes.filter((route) => matchesPattern(`/api/v1${route.path}`, path)).map((route) => route.method)
     if (methods.length === 0) {
-      return sendProblem(reply, problemOf('NOT_FOUND', `There is no path "${path.slice(0, 200)}": see /api/docs`))
+      return sendProblem(reply, problemOf('NOT_FOUND', `Unknown path "${path.slice(0, 200)}": see /api/docs`))
     }
     reply.header('allow', methods.join(', '))
-    throw new HttpError('METHOD_NOT_ALLOWED', `This path knows no ${method}: there is ${methods.join(', ')}`)
+    throw new HttpError('METHOD_NOT_ALLOWED', `This path does not support ${method}: use ${methods.join(', ')}`)
   })
 }
 
@@ -97,10 +99,10 @@ function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): v
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
     exposeHeadRoute: !('stream' in route),
     handler: async (request, reply) => {
-      const asked = askedOf(request)
-      await validation.check(asked)
-      if ('answer' in route) return await route.answer(asked)
-      await streams.serve(reply.raw, asked.params.tenant ?? '', (sink) => route.stream(asked, sink))
+      const apiRequest = toApiRequest(request)
+      await validation.check(apiRequest)
+      if ('answer' in route) return await route.answer(apiRequest)
+      await streams.serve(reply.raw, apiRequest.params.tenant ?? '', (sink) => route.stream(apiRequest, sink))
       return reply.hijack()
     },
   })
@@ -121,7 +123,7 @@ function takeParamsFromQuery(request: FastifyRequest): void {
   }
 }
 
-function askedOf(request: FastifyRequest): ApiRequest {
+function toApiRequest(request: FastifyRequest): ApiRequest {
   return {
     params: request.params as ApiRequest['params'],
     query: request.query as ApiRequest['query'],
@@ -130,25 +132,25 @@ function askedOf(request: FastifyRequest): ApiRequest {
   }
 }
 
-/** JSON alone: a web page can send other types to other servers without being asked. */
+/** Accepts only JSON bodies. Web pages can send other content types cross-origin without a CORS preflight. */
 function readBodies(server: FastifyInstance): void {
   const parse = server.getDefaultJsonParser('error', 'error')
   server.removeAllContentTypeParsers()
   server.addContentTypeParser('application/json', { parseAs: 'string' }, (request, body, done) => {
-    // Many clients name the type without sending anything.
+    // Many clients set the content type even when they send no body.
     if (body === '') done(null, null)
     else void parse(request, body as string, done)
   })
 }
 
-/** However many large bodies come at once, they never fill the memory. */
+/** Limits the total size of request bodies in progress, so that concurrent large requests cannot exhaust memory. */
 function boundBodies(server: FastifyInstance): void {
   let waitingBytes = 0
   server.addHook('onRequest', async ({ headers, routeOptions: { bodyLimit = BODY_BYTES_MAX } }, reply) => {
     const unknown = headers['transfer-encoding'] === undefined ? 0 : bodyLimit
     const bytes = Math.min(Number(headers['content-length'] ?? unknown), bodyLimit)
     if (waitingBytes + bytes > BODIES_BYTES_MAX) {
-      throw new BrokerError('OVERLOADED', 'Too many large requests wait for an answer: send this one again later')
+      throw new BrokerError('OVERLOADED', 'Too many large requests are in progress: retry later')
     }
     waitingBytes += bytes
     reply.raw.once('close', () => {
@@ -164,20 +166,20 @@ function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {
   return reply.code(status).type(PROBLEM_TYPE).send(problem)
 }
 
-/** What is not even HTTP, or too long. */
-function answerBrokenRequest({ code }: Error & { code?: string }, socket: Socket): void {
+/** Responds to a request that is malformed, too slow, or has oversized headers. */
+function rejectMalformedRequest({ code }: Error & { code?: string }, socket: Socket): void {
   if (!socket.writable) return void socket.destroy()
   const tooLarge = code === 'HPE_HEADER_OVERFLOW'
   const problem = tooLarge
-    ? problemOf('HEADERS_TOO_LARGE', `Path and headers may have ${HEADER_BYTES_MAX} bytes together`)
-    : problemOf('INVALID_ARGUMENT', 'The request is not HTTP, or came too slowly')
+    ? problemOf('HEADERS_TOO_LARGE', `The URL and headers together must not exceed ${HEADER_BYTES_MAX} bytes`)
+    : problemOf('INVALID_ARGUMENT', 'The request is not valid HTTP, or was sent too slowly')
   const body = JSON.stringify(problem)
   const head = [`HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`, `content-type: ${PROBLEM_TYPE}`]
   socket.end([...head, `content-length: ${Buffer.byteLength(body)}`, 'connection: close', '', body].join('\r\n'))
 }
 
-/** Whether a path is one of the pattern's. */
-function fits(pattern: string, path: string): boolean {
+/** Whether a path matches a route pattern. */
+function matchesPattern(pattern: string, path: string): boolean {
   const given = path.split('/')
   const parts = pattern.split('/')
   return parts.length === given.length && parts.every((part, i) => part === given[i] || part.startsWith(':'))

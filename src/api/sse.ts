@@ -4,41 +4,41 @@ import { BrokerError } from '../base/errors.ts'
 import { whoHasMost } from '../base/fair-eviction.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
-/** Where the events of one reader go. */
+/** Sends events to one stream client. */
 export interface EventSink {
   /**
-   * Tells one event, `data` as JSON. False: the reader is slow, and this one is dropped; how many were, it learns by an
-   * event `dropped` with their `count`, before the next that it gets.
+   * Sends one event with `data` as JSON. Returns false if the event was dropped because the client is slow. The next
+   * event that gets through is preceded by a `dropped` event with the `count`.
    */
   send(event: string, data: object): boolean
-  /** Resolves once the reader has taken most of what it was told, or has left. */
+  /** Resolves when the send buffer has drained or the client has disconnected. */
   room(): Promise<void>
-  /** There is nothing more to tell. */
+  /** Ends the stream. */
   end(): void
 }
 
-/** Begins to tell events; what it returns is called once, when nobody reads them any more. */
+/** Starts producing events. Returns a cleanup function that is called once, when the stream closes. */
 type Begin = (sink: EventSink) => (() => void) | Promise<() => void>
 
-/** Readers of this node. */
+/** Maximum open streams on this node. */
 const STREAMS_MAX = 256
-/** What waits in memory for one slow reader. */
+/** Maximum bytes buffered for one slow client. */
 const WAITING_BYTES_MAX = 1_048_576
-/** Proxies end a connection without a word, mostly after 60 s. */
+/** Keeps streams alive through proxies, which typically close idle connections after 60 s. */
 const HEARTBEAT_MS = 15_000
-/** Of heartbeats that a reader has not taken: then it is gone, or as good as that. */
+/** A client that leaves this many heartbeats unread is considered dead and is disconnected. */
 const UNREAD_HEARTBEATS_MAX = 4
 
 const HEAD = {
   'content-type': 'text/event-stream',
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
-  // nginx would keep events back until its buffer is full.
+  // Otherwise nginx holds events back until its buffer is full.
   'x-accel-buffering': 'no',
 }
 
 /**
- * Answers that go on: server-sent events, as browsers' EventSource and `curl -N` read them.
+ * Manages the node's server-sent event streams, as read by a browser's EventSource or `curl -N`.
  *
  * Source: HTML Living Standard, 9.2 Server-sent events.
  */
@@ -53,41 +53,41 @@ export class Streams implements MetricSource {
   }
 
   /**
-   * Resolves once events flow, or the reader has left; rejects as `begin` does while nothing was answered yet.
-   * @param owner the tenant whose events they are: the one with most readers has one less when there are too many
+   * Resolves once the stream is open or the client has disconnected. Rejects if `begin` throws.
+   * @param owner the stream's tenant. At the stream limit, the tenant with the most streams loses one.
    */
   async serve(response: ServerResponse, owner: string, begin: Begin): Promise<void> {
-    if (this.#open.size >= STREAMS_MAX && !this.#makeRoom(owner)) {
+    if (this.#open.size >= STREAMS_MAX && !this.#evictFor(owner)) {
       throw new BrokerError(
         'OVERLOADED',
-        `Cannot open a stream: ${STREAMS_MAX} are open on this node; end one, or ask another node`,
+        `Cannot open a stream: this node already has ${STREAMS_MAX} open; close one or use another node`,
       )
     }
     const stream = new Stream(response, owner, () => this.#dropped++)
-    if (this.#open.size === 0) this.#beatLater()
+    if (this.#open.size === 0) this.#scheduleHeartbeat()
     this.#open.add(stream)
-    response.once('close', () => this.#forget(stream))
+    response.once('close', () => this.#remove(stream))
     try {
       await stream.begin(begin)
     } catch (error) {
-      this.#forget(stream)
+      this.#remove(stream)
       throw error
     }
   }
 
-  /** Ends all, in order. */
+  /** Ends all streams gracefully. */
   stop(): void {
     this.#stopTimer()
     for (const stream of this.#open) stream.end()
   }
 
   collect(sink: MetricSink): void {
-    sink.gauge('flockmq_api_streams', 'Readers of event streams.', this.#open.size)
-    const help = 'Events that a slow reader of a stream did not get.'
+    sink.gauge('flockmq_api_streams', 'Open server-sent event streams.', this.#open.size)
+    const help = 'Stream events dropped because the client read too slowly.'
     sink.counter('flockmq_api_stream_events_dropped_total', help, this.#dropped)
   }
 
-  #makeRoom(owner: string): boolean {
+  #evictFor(owner: string): boolean {
     const open = [...this.#open]
     const most = whoHasMost(
       open.map((stream) => stream.owner),
@@ -95,20 +95,20 @@ export class Streams implements MetricSource {
     )
     const latest = open.findLast((stream) => stream.owner === most)
     if (latest === undefined) return false
-    this.#forget(latest)
+    this.#remove(latest)
     latest.cut()
     return true
   }
 
-  #forget(stream: Stream): void {
+  #remove(stream: Stream): void {
     this.#open.delete(stream)
     if (this.#open.size === 0) this.#stopTimer()
   }
 
-  #beatLater(): void {
+  #scheduleHeartbeat(): void {
     this.#stopTimer = this.#clock.after(HEARTBEAT_MS, () => {
       for (const stream of this.#open) stream.beat()
-      this.#beatLater()
+      this.#scheduleHeartbeat()
     })
   }
 }
@@ -132,7 +132,7 @@ class Stream implements EventSink {
     try {
       stop = await begin(this)
     } catch (error) {
-      // Too late for a status: the reader sees the end, and asks again.
+      // The status line is already sent, so the only way to signal the error is to close the connection.
       if (response.headersSent) response.destroy()
       throw error
     }
@@ -173,12 +173,15 @@ class Stream implements EventSink {
     this.#response.end()
   }
 
-  /** Ends it whether or not anybody reads. */
+  /** Closes the connection immediately, without flushing. */
   cut(): void {
     this.#response.destroy()
   }
 
-  /** A comment, which readers skip: it keeps the connection, and shows whether anybody reads. */
+  /**
+   * Sends an SSE comment, which clients ignore. It keeps the connection alive and detects a client that has stopped
+   * reading.
+   */
   beat(): void {
     const { headersSent, writableEnded } = this.#response
     if (!headersSent || writableEnded) return

@@ -11,7 +11,7 @@ import type { Credentials, PemFiles } from '../mqtt/listener/certificates.ts'
 interface Tls {
   credentials: Pick<Credentials, 'cert' | 'key'> & ReturnType<typeof tlsPolicy>
   metrics: MetricSource
-  /** Changed files are used from then on; the returned function ends that. */
+  /** Reloads the certificate whenever its files change. Returns a function that stops watching. */
   watch(server: HttpServer): () => void
 }
 
@@ -22,7 +22,10 @@ interface TlsOptions {
   handshakeLog?: Logger
 }
 
-/** The certificate of the HTTP side; null: it has none. Rejects with CONFIG_INVALID where the files are of no use. */
+/**
+ * Loads the HTTP server's certificate, or returns null if none is configured. Rejects with CONFIG_INVALID if the files
+ * are unusable.
+ */
 export async function openTls({ tls, clock, log, handshakeLog = log }: TlsOptions): Promise<Tls | null> {
   if (tls.cert === null) return null
   const reloader = await CertificateReloader.open({ endpoint: 'api', files: { ...tls, ca: null }, clock, logger: log })

@@ -7,15 +7,15 @@ const SHARED = { verbose: true, strictTypes: false, strictRequired: false, valid
 
 interface Compilers {
   ofJson: Ajv2020
-  /** Of the query all is text: `limit=5` is a number all the same. */
+  /** Validates query parameters. They are all strings, so it coerces types: `limit=5` counts as a number. */
   ofText: Ajv2020
 }
 
 let compilers: Compilers | null = null
 
 /**
- * Not part of a start, which has no need of it. Where another version was installed in the place of this one before it was
- * loaded, this may fail: the next request tries again.
+ * Imports Ajv lazily, to keep it out of the start-up time. The import can fail if an upgrade has replaced the installed
+ * files. The next request then tries again.
  */
 export async function loadCompilers(): Promise<Compilers> {
   const { Ajv2020 } = await import('ajv/dist/2020.js')
@@ -23,10 +23,10 @@ export async function loadCompilers(): Promise<Compilers> {
   return compilers
 }
 
-/** Holds requests against the description of their route. */
+/** Validates requests against the schemas of their route. */
 export class Validation {
   readonly #route: ApiRoute
-  // Made at the first request: each takes milliseconds, and there are many routes.
+  // Compiled on the first request, because each takes milliseconds and there are many routes.
   #query: ValidateFunction | null = null
   #body: ValidateFunction | null = null
 
@@ -34,46 +34,52 @@ export class Validation {
     this.#route = route
   }
 
-  /** Rejects with INVALID_ARGUMENT, and a sentence that says what is wrong and what is allowed. */
+  /** Rejects with INVALID_ARGUMENT and a message that says what is wrong and what is allowed. */
   async check({ params, query, body }: Pick<ApiRequest, 'params' | 'query' | 'body'>): Promise<void> {
     checkNames(params)
     const { ofJson, ofText } = compilers ?? (await loadCompilers())
     this.#query ??= ofText.compile(querySchema(this.#route))
-    if (!this.#query({ ...query })) throw refusal('query', this.#query.errors![0]!)
+    if (!this.#query({ ...query })) throw validationError('query', this.#query.errors![0]!)
     const { body: schema } = this.#route
     if (schema === 'bytes') return
     if (schema === undefined) {
       if (body === null) return
-      throw new BrokerError('INVALID_ARGUMENT', 'This takes no body: leave it out')
+      throw new BrokerError('INVALID_ARGUMENT', 'This route does not accept a request body')
     }
     this.#body ??= ofJson.compile(closed(schema))
-    // A body that may be empty may be left out.
-    if (!this.#body(body ?? {})) throw refusal('body', this.#body.errors![0]!)
+    // A missing body is validated as an empty object.
+    if (!this.#body(body ?? {})) throw validationError('body', this.#body.errors![0]!)
   }
 }
 
-/** MQTT's longest client id, and topic. */
+/** The maximum length of an MQTT client id or topic. */
 const NAME_BYTES_MAX = 65_535
 
-/** What stands in a path becomes part of keys: U+0000 would end one there, and be in another's place. */
+/**
+ * Validates path parameters. They become parts of storage keys, where U+0000 is a separator and could address another
+ * key.
+ */
 function checkNames(params: ApiRequest['params']): void {
   const { tenant } = params
   if (tenant !== undefined && !isTenantName(tenant)) {
-    const message = `"${tenant.slice(0, 100)}" is no tenant: it must be 1 to 64 letters, digits and _ . : @ -`
+    const message = `"${tenant.slice(0, 100)}" is not a valid tenant name: it must be 1 to 64 letters, digits and _ . : @ -`
     throw new BrokerError('INVALID_ARGUMENT', message)
   }
   for (const [name, value] of Object.entries(params)) {
     if (!value.includes('\0') && Buffer.byteLength(value) <= NAME_BYTES_MAX) continue
-    throw new BrokerError('INVALID_ARGUMENT', `"${name}" of the path must have at most 65,535 bytes, and no U+0000`)
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `The path parameter "${name}" must be at most 65,535 bytes and must not contain U+0000`,
+    )
   }
 }
 
-/** The query as one object. */
+/** Returns one object schema for all query parameters of a route. */
 function querySchema({ query = {} }: ApiRoute): Schema {
   return closed({ type: 'object', properties: query })
 }
 
-/** As routes mean it: no fields but those that are named, at any depth. */
+/** Returns the schema with `additionalProperties: false` as the default at every depth. */
 export function closed(schema: Schema): Schema {
   const { properties, items, additionalProperties } = schema as {
     properties?: Record<string, Schema>
@@ -87,22 +93,22 @@ export function closed(schema: Schema): Schema {
   return result
 }
 
-function refusal(part: 'query' | 'body', error: ErrorObject): BrokerError {
+function validationError(part: 'query' | 'body', error: ErrorObject): BrokerError {
   return new BrokerError('INVALID_ARGUMENT', explain(part, error))
 }
 
-/** Values are not repeated: some are secrets. */
+/** Describes a validation error. It never quotes the value, which may be a secret. */
 function explain(
   part: 'query' | 'body',
   { keyword, instancePath, params, parentSchema, message }: ErrorObject,
 ): string {
   const path = instancePath.slice(1).replaceAll('/', '.')
-  const place = path === '' ? `The ${part}` : `"${path}" of the ${part}`
+  const place = path === '' ? `The ${part}` : `"${path}" in the ${part}`
   switch (keyword) {
     case 'additionalProperties': {
       const known = Object.keys((parentSchema as { properties: object } | undefined)?.properties ?? {})
-      const allowed = known.length === 0 ? 'it takes nothing' : `there are ${known.join(', ')}`
-      return `${place} knows no "${params.additionalProperty}": ${allowed}`
+      const allowed = known.length === 0 ? 'none are allowed' : `allowed fields are ${known.join(', ')}`
+      return `${place} has an unknown field "${params.additionalProperty}": ${allowed}`
     }
     case 'required':
       return `${place} must have "${params.missingProperty}"`

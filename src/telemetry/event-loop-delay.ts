@@ -4,8 +4,8 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 const RESOLUTION_MS = 10
 
 /**
- * How late the event loop is: the time a timer fires after it was due, since the last scrape. One figure that shows
- * every overload of this process, whatever its cause.
+ * Measures how late timers have fired since the last scrape. This one metric reveals any overload of the process,
+ * whatever its cause.
  */
 export class EventLoopDelay implements MetricSource {
   readonly #histogram: IntervalHistogram = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
@@ -22,7 +22,7 @@ export class EventLoopDelay implements MetricSource {
     for (const quantile of [0.5, 0.99, 1]) {
       sink.gauge(
         'flockmq_event_loop_delay_seconds',
-        'How late timers fire, over the time since the last scrape.',
+        'Event loop delay since the last scrape.',
         delaySeconds(this.#histogram.percentile(quantile * 100)),
         { quantile: String(quantile) },
       )
@@ -31,7 +31,7 @@ export class EventLoopDelay implements MetricSource {
   }
 }
 
-/** Node measures the time between two firings in nanoseconds, the timer's own period included. */
+/** Node.js reports the interval between two timer firings in nanoseconds, so the timer's own period is subtracted. */
 function delaySeconds(intervalNs: number): number {
   return Math.max(0, intervalNs / 1e9 - RESOLUTION_MS / 1e3)
 }

@@ -10,7 +10,7 @@ import { LineWriter } from './line-protocol.ts'
 import type { MetricReader } from './metric-reader.ts'
 
 export interface InfluxOptions {
-  /** Of the write request, with its query. */
+  /** The full URL of the write endpoint, including its query. */
   url: string
   token: string | null
   periodSeconds: number
@@ -18,7 +18,7 @@ export interface InfluxOptions {
 
 export interface InfluxParts {
   options: InfluxOptions
-  /** The node's name: a tag of every line. */
+  /** The node's name, added as a tag to every line. */
   node: string
   reader: MetricReader
   clock: Clock
@@ -26,21 +26,24 @@ export interface InfluxParts {
   http?: HttpEnvironment
 }
 
-/** What waits while the database is away; then the oldest go. */
+/** Maximum bytes buffered while InfluxDB is unreachable. Above it, the oldest batches are dropped. */
 const WAITING_BYTES_MAX = 16 * 1024 * 1024
-const ANSWER_MS_MAX = 10_000
+const REQUEST_TIMEOUT_MS = 10_000
 const RETRY_MS = 1_000
 const RETRY_MS_MAX = 30_000
-/** Of an answer, in the log. */
-const ANSWER_CHARS_MAX = 200
-const ANSWER_BYTES_MAX = 64 * 1024
+/** Maximum characters of a response body that are logged. */
+const RESPONSE_CHARS_MAX = 200
+const RESPONSE_BYTES_MAX = 64 * 1024
 
 interface Batch {
   body: Buffer
   lines: number
 }
 
-/** Pushes this node's figures to an InfluxDB. Nobody waits for it; what it cannot take in time is lost, and counted. */
+/**
+ * Pushes this node's metrics to InfluxDB in the background. Lines that cannot be delivered in time are dropped and
+ * counted.
+ */
 export class InfluxPush implements MetricSource {
   readonly #parts: InfluxParts
   readonly #client: HttpClient
@@ -49,7 +52,7 @@ export class InfluxPush implements MetricSource {
   #sending = false
   #sent = 0
   #lost = 0
-  /** Failures in a row: the first is told, and the end. */
+  /** Consecutive failures. Only the first failure and the recovery are logged. */
   #failures = 0
   #stopped = false
   #stopPeriod: () => void = () => {}
@@ -68,9 +71,9 @@ export class InfluxPush implements MetricSource {
         'Content-Type: text/plain; charset=utf-8',
         ...(token === null ? [] : [`Authorization: Token ${token}`]),
       ],
-      deadlineMs: ANSWER_MS_MAX,
+      deadlineMs: REQUEST_TIMEOUT_MS,
       connectionsMax: 1,
-      answerBytesMax: ANSWER_BYTES_MAX,
+      answerBytesMax: RESPONSE_BYTES_MAX,
       cutsAnswers: true,
     })
   }
@@ -79,8 +82,8 @@ export class InfluxPush implements MetricSource {
     const { clock, options, log } = this.#parts
     if (this.#stopped) return
     this.#stopPeriod = clock.after(options.periodSeconds * 1_000, () => {
-      this.#round()
-        .catch((error: unknown) => log.error({ err: error }, 'Could not gather figures for InfluxDB'))
+      this.#collectAndSend()
+        .catch((error: unknown) => log.error({ err: error }, 'Failed to collect metrics for InfluxDB'))
         .finally(() => this.start())
     })
   }
@@ -93,12 +96,12 @@ export class InfluxPush implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Lines for InfluxDB, by what became of them.'
+    const help = 'Lines for InfluxDB, by whether they were sent or lost.'
     sink.counter('flockmq_influx_lines_total', help, this.#sent, { outcome: 'sent' })
     sink.counter('flockmq_influx_lines_total', help, this.#lost, { outcome: 'lost' })
   }
 
-  async #round(): Promise<void> {
+  async #collectAndSend(): Promise<void> {
     const { node, reader, clock } = this.#parts
     const writer = new LineWriter({ node }, wallClock(clock).now())
     await reader.read(writer)
@@ -128,7 +131,7 @@ export class InfluxPush implements MetricSource {
     this.#sending = false
   }
 
-  /** False: it is worth another attempt. */
+  /** Sends one batch. Returns false if it should be retried. */
   async #post({ body, lines }: Batch): Promise<boolean> {
     this.#retryAfterMs = 0
     try {
@@ -136,27 +139,27 @@ export class InfluxPush implements MetricSource {
       this.#retryAfterMs = retryAfterMs
       if (outcome === 'ok') {
         this.#sent += lines
-        if (this.#failures > 0) this.#parts.log.info({}, 'InfluxDB takes figures again')
+        if (this.#failures > 0) this.#parts.log.info({}, 'InfluxDB writes succeed again')
         this.#failures = 0
         return true
       }
-      const excerpt = withoutSecrets(text, this.#parts.options).slice(0, ANSWER_CHARS_MAX)
+      const excerpt = withoutSecrets(text, this.#parts.options).slice(0, RESPONSE_CHARS_MAX)
       this.#failed(
-        isRedirect(status) ? `it answered with ${describeStatus(status)}` : `it answered ${status}: ${excerpt}`,
+        isRedirect(status) ? `responded with ${describeStatus(status)}` : `responded with status ${status}: ${excerpt}`,
       )
       if (outcome === 'retry') return false
-      this.#lost += lines // the same again would be refused again
+      this.#lost += lines // a retry would be rejected too
       return true
     } catch (error) {
-      const isLate = error instanceof BrokerError && error.code === 'TIMEOUT'
-      this.#failed(isLate ? 'It did not answer in time' : (error as Error).message)
+      const timedOut = error instanceof BrokerError && error.code === 'TIMEOUT'
+      this.#failed(timedOut ? 'request timed out' : (error as Error).message)
       return false
     }
   }
 
   #failed(problem: string): void {
     if (this.#failures++ > 0 || this.#stopped) return
-    this.#parts.log.warn({ problem }, 'InfluxDB takes no figures: see metrics.influx')
+    this.#parts.log.warn({ problem }, 'InfluxDB write failed: check metrics.influx')
   }
 
   #pause(ms: number): Promise<void> {

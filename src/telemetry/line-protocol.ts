@@ -1,11 +1,11 @@
 import type { Histogram, MetricLabels, MetricSink } from '../base/metrics.ts'
 
-/** A request of this size is what InfluxDB's documentation advises. */
+/** Lines per request: the batch size that the InfluxDB documentation recommends. */
 const LINES_MAX = 5_000
 
 /**
- * Figures as InfluxDB's line protocol: a measurement for each metric, labels as tags, the figure as `value`; of a
- * histogram `count`, `sum`, and how many were at most each bound as `le_BOUND`.
+ * Formats metrics in the InfluxDB line protocol. Each metric is a measurement, with its labels as tags and a `value`
+ * field. A histogram has the fields `count`, `sum`, and a cumulative `le_BOUND` per bucket.
  *
  * Source: "Line protocol", InfluxDB 1.8 and 2.7.
  */
@@ -16,7 +16,7 @@ export class LineWriter implements MetricSink {
   #text = ''
   #lines = 0
 
-  /** @param tags for every line */
+  /** @param tags added to every line */
   constructor(tags: MetricLabels, nowMs: number) {
     this.#tags = tagsOf(tags)
     this.#end = ` ${nowMs}000000\n`
@@ -37,19 +37,19 @@ export class LineWriter implements MetricSink {
     this.#add(name, fields, sum, labels)
   }
 
-  /** All that was written, in requests. */
+  /** Returns everything written so far, split into request bodies. */
   end(): { body: Buffer; lines: number }[] {
-    this.#cut()
+    this.#finishBatch()
     return this.#batches
   }
 
   #add(name: string, fields: string, value: number, labels: MetricLabels | undefined): void {
-    if (!Number.isFinite(value)) return // the protocol has no such numbers
+    if (!Number.isFinite(value)) return // the protocol cannot represent NaN or infinity
     this.#text += `${name}${this.#tags}${tagsOf(labels)} ${fields}${this.#end}`
-    if (++this.#lines >= LINES_MAX) this.#cut()
+    if (++this.#lines >= LINES_MAX) this.#finishBatch()
   }
 
-  #cut(): void {
+  #finishBatch(): void {
     if (this.#lines === 0) return
     this.#batches.push({ body: Buffer.from(this.#text), lines: this.#lines })
     this.#text = ''
@@ -59,13 +59,13 @@ export class LineWriter implements MetricSink {
 
 function tagsOf(labels: MetricLabels | undefined): string {
   let text = ''
-  // An empty tag is an error there; a line break cannot be written at all.
+  // InfluxDB rejects empty tag values, so they are omitted.
   for (const name in labels) if (labels[name] !== '') text += `,${name}=${escaped(labels[name]!)}`
   return text
 }
 
 function escaped(value: string): string {
   if (!/[,= \\\n]/.test(value)) return value
-  // A backslash at the end would escape what follows.
+  // Line breaks cannot be escaped and become spaces. A trailing backslash would escape the separator after it.
   return value.replaceAll('\n', ' ').replaceAll(/[,= ]/g, '\\$&').replace(/\\$/, '\\ ')
 }

@@ -2,7 +2,7 @@ import { destination, pino } from 'pino'
 import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
 
-/** A log whose level may change while it is written to. */
+/** A logger whose level can be changed at run time. */
 export interface LeveledLogger extends Logger {
   level: string
 }
@@ -12,12 +12,12 @@ export interface LogOptions {
   format: 'pretty' | 'json'
 }
 
-/** Characters that wait where nobody reads; more are lost. */
+/** Maximum characters buffered while standard output is blocked. Further lines are dropped. */
 const WAITING_MAX = 1024 * 1024
 
 /**
- * A logger on standard output. Lines are written at once: the last ones before a crash are the ones that matter. A full
- * disk, or a reader that is slow or gone, costs lines, and nothing else.
+ * Creates a logger on standard output. It writes synchronously, so that the last lines before a crash are not lost. If
+ * the disk is full or the reader is slow or gone, lines are dropped and the node keeps running.
  */
 export function createLogger(options: LogOptions): LeveledLogger {
   const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
@@ -27,12 +27,12 @@ export function createLogger(options: LogOptions): LeveledLogger {
   return pino({ level: options.level, base: null, formatters: { level: (level) => ({ level }) } }, output)
 }
 
-/** The least important events that a log of this level writes. */
+/** Returns the lowest level of broker events that are logged at this log level. */
 export function eventLevel(level: LogLevel): 'debug' | 'info' {
   return level === 'debug' ? 'debug' : 'info'
 }
 
-/** `2026-01-31 12:00:00.000 WARN  what happened key=value`; a stack follows on lines of its own. */
+/** Formats a record as `2026-01-31 12:00:00.000 WARN  message key=value`. A stack trace follows on separate lines. */
 export function formatPretty(record: Record<string, unknown>): string {
   const { time, level, msg, err, ...fields } = record
   const stamp = new Date(time as number).toISOString().replace('T', ' ').replace('Z', '')

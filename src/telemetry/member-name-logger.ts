@@ -3,8 +3,8 @@ import type { Logger } from '../base/logging.ts'
 type Write = (fields: object, message: string) => void
 
 /**
- * A log in which hosts have their nodes' names: where the fields name hosts by their ids, the sentence has the names. The
- * fields keep the id, which is unique.
+ * Wraps a logger to show node names. Every node id in the fields `host`, `by` and `hosts` is replaced by the node's
+ * name in the message text. The fields keep the id, because names need not be unique.
  */
 export function namingLog(log: Logger, nameOf: (id: string) => string | null): Logger {
   const naming =

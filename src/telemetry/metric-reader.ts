@@ -1,11 +1,14 @@
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
-/** Of a turn, reading takes as long as all else did, within these bounds: it is neither felt by few messages nor starved by many. */
+/**
+ * Bounds of the time spent reading metrics per event loop turn. Within them, a slice lasts as long as all other work in
+ * the previous turn. A scrape then adds little latency under light load and is not starved under heavy load.
+ */
 const SLICE_MS_MIN = 0.1
 const SLICE_MS_MAX = 2
 
-/** Reads the figures of a node's sources, a slice a turn: messages go on meanwhile. */
+/** Reads a node's metric sources in short time slices, so that a scrape does not block message processing. */
 export class MetricReader {
   readonly #sources: readonly MetricSource[]
   readonly #log: Logger
@@ -16,7 +19,7 @@ export class MetricReader {
     this.#log = log
   }
 
-  /** A source that throws loses its own figures and no others. */
+  /** Writes all metrics to the sink. If a source throws, only that source's metrics are missing. */
   async read(sink: MetricSink): Promise<void> {
     let untilMs = performance.now() + SLICE_MS_MIN
     for (const source of this.#sources) {
@@ -25,7 +28,11 @@ export class MetricReader {
         if (performance.now() >= untilMs) untilMs = await nextSlice()
       }
     }
-    sink.counter('flockmq_metric_source_failures_total', 'Sources that threw when read.', this.#failures)
+    sink.counter(
+      'flockmq_metric_source_failures_total',
+      'Times that a metric source threw an error during collection.',
+      this.#failures,
+    )
   }
 
   #portionsOf(source: MetricSource): readonly MetricSource[] {
@@ -37,13 +44,13 @@ export class MetricReader {
       return read()
     } catch (error) {
       this.#failures++
-      this.#log.error({ err: error }, 'A source of metrics failed: its figures are missing')
+      this.#log.error({ err: error }, 'Metric source failed: its metrics are missing')
       return undefined
     }
   }
 }
 
-/** Resolves in the next turn, with when the slice of that one ends. */
+/** Yields to the event loop, then returns the deadline of the next time slice. */
 async function nextSlice(): Promise<number> {
   const leftMs = performance.now()
   await new Promise((resolve) => setImmediate(resolve))

@@ -9,12 +9,12 @@ export interface Stored {
   retain: ReturnType<Retain['stats']>
 }
 
-/** What one node tells of itself for sums over the cluster: what it has now, and what it has counted since its start. */
+/** One node's statistics for the cluster-wide `$SYS` totals: current gauges, and counters since the node started. */
 export interface Figures {
   uptimeSeconds: number
   connections: number
   connects: number
-  /** Persistent sessions, and those of them that are connected, in the ranges that this node leads. */
+  /** Persistent sessions in the ranges that this node leads. `attached` counts the connected ones. */
   sessions: number
   attached: number
   queuedMessages: number
@@ -70,14 +70,14 @@ const NAMES = Object.keys({
   ...{ messagesSent: 0, messageBytesReceived: 0, messageBytesSent: 0, dropped: 0 },
 } satisfies Figures) as (keyof Figures)[]
 
-/** As another node told them; what an older version does not tell counts nothing. */
-export function readFigures(told: object): Figures {
-  const given = told as Readonly<Record<string, unknown>>
+/** Parses the statistics of another node. Fields that an older version does not send count as 0. */
+export function readFigures(response: object): Figures {
+  const given = response as Readonly<Record<string, unknown>>
   const value = (name: string) => (Number.isFinite(given[name]) ? (given[name] as number) : 0)
   return Object.fromEntries(NAMES.map((name) => [name, value(name)])) as unknown as Figures
 }
 
-/** Of the whole cluster, which is as old as its oldest node. */
+/** Sums the statistics of all nodes. The cluster's uptime is that of its longest-running node. */
 export function sumOf(nodes: readonly Figures[]): Figures {
   const sums = NAMES.map((name) => [name, nodes.reduce((sum, figures) => sum + figures[name], 0)])
   const uptimeSeconds = Math.max(0, ...nodes.map((figures) => figures.uptimeSeconds))

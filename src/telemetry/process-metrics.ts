@@ -1,11 +1,11 @@
 import { readdir, stat } from 'node:fs/promises'
 import { collectDefaultMetrics, Gauge, Registry } from 'prom-client'
 
-/** For these prom-client makes a list of all connections, and no message moves meanwhile. */
+/** Default metrics to remove: prom-client computes them by listing every connection, which blocks the event loop. */
 const LISTING = /^(nodejs_active_|process_open_fds$)/
 const DESCRIPTORS = '/proc/self/fd'
 
-/** `process_*` and `nodejs_*`: CPU, memory, garbage collection, open files. */
+/** Returns a registry with `process_*` and `nodejs_*`: CPU, memory, garbage collection and open files. */
 export function processMetrics(): Registry {
   const register = new Registry()
   collectDefaultMetrics({ register })
@@ -21,10 +21,11 @@ function openFiles(): Gauge {
     registers: [],
     async collect() {
       try {
-        // Since Linux 6.2 the size of the folder is their number; reading it takes one more.
+        // Since Linux 6.2, the directory's size is the descriptor count. Older kernels need a listing, which itself
+        // opens one.
         this.set((await stat(DESCRIPTORS)).size || (await readdir(DESCRIPTORS)).length - 1)
       } catch {
-        // None is left to read it with: the last figure stands.
+        // No descriptor is left to read the directory with, so keep the previous value.
       }
     },
   })

@@ -3,32 +3,31 @@ import type { Histogram, MetricLabels, MetricSink } from '../base/metrics.ts'
 import type { MetricReader } from './metric-reader.ts'
 import { processMetrics } from './process-metrics.ts'
 
-/** Characters of one metric that wait to become bytes. */
+/** A metric's text is converted to a Buffer whenever it reaches this many characters. */
 const TEXT_MAX = 1_024
 
 /**
- * All figures of this node in Prometheus' text format. Nothing is kept between two scrapes: the sources' plain fields
- * are read when somebody asks, so that counting costs hot code one addition. Who asks while another scrape is under way
- * gets the same answer.
+ * Renders this node's metrics in the Prometheus text format. Sources keep plain number fields that are read at scrape
+ * time, so counting costs the hot path one addition. Concurrent scrapes share one result.
  *
- * A thousand tenants are 40,000 lines. They are written here, a slice a turn; prom-client, which would take
- * all of them in one, gives the figures of the process (bench/micro/scrape.ts).
+ * A thousand tenants produce 40,000 lines. prom-client would format them in one event loop turn, so this class formats
+ * them in time slices and uses prom-client only for the process metrics (bench/micro/scrape.ts).
  */
 export class Exposition {
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE
   readonly #reader: MetricReader
   readonly #process = processMetrics()
-  #underWay: Promise<Buffer> | null = null
+  #inFlight: Promise<Buffer> | null = null
 
   constructor(reader: MetricReader) {
     this.#reader = reader
   }
 
   render(): Promise<Buffer> {
-    this.#underWay ??= this.#render().finally(() => {
-      this.#underWay = null
+    this.#inFlight ??= this.#render().finally(() => {
+      this.#inFlight = null
     })
-    return this.#underWay
+    return this.#inFlight
   }
 
   async #render(): Promise<Buffer> {
@@ -38,7 +37,7 @@ export class Exposition {
   }
 }
 
-/** Lines of text by metric: all samples of one stand together, whoever gave them. */
+/** Groups samples by metric name, as the text format requires, even if they come from different sources. */
 class Families implements MetricSink {
   readonly #families = new Map<string, Family>()
 
@@ -47,7 +46,7 @@ class Families implements MetricSink {
   }
 
   gauge(name: string, help: string, value: number, labels?: MetricLabels): void {
-    // Prometheus keeps this label for summaries.
+    // Prometheus reserves the `quantile` label for summaries.
     const type = labels?.quantile === undefined ? 'gauge' : 'summary'
     this.#family(name, help, type).add(`${name}${textOf(labels)} ${numeral(value)}\n`)
   }
@@ -75,7 +74,10 @@ class Families implements MetricSink {
   }
 }
 
-/** Kept as bytes: 40,000 strings would live long enough to cost a garbage collection of their own. */
+/**
+ * The text of one metric. It is kept in Buffers, because 40,000 strings would live long enough to cause an extra
+ * garbage collection.
+ */
 class Family {
   readonly #full: Buffer[] = []
   #text: string

@@ -2,7 +2,7 @@ import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
 
 const WINDOW_MS = 10_000
-/** Warnings of one kind in that time. */
+/** Maximum warnings of one kind per window. */
 const LINES_MAX = 10
 /** Above this many kinds, further ones are distinguished by their text only. */
 const KINDS_MAX = 100

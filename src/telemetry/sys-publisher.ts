@@ -27,13 +27,14 @@ export interface SysParts {
   log: Logger
 }
 
-const ASK = 'figures'
-/** A value that nobody renews is gone after so many periods. */
+const STATS_REQUEST = 'figures'
+/** A retained `$SYS` value expires after this many periods without an update. */
 const PERIODS_KEPT = 3
 
 /**
- * Publishes `$SYS/broker/...` to one tenant, retained, with the figures of the whole cluster and of each node. Of the
- * nodes that are to do it, the one with the lowest id does: each asks those before it, and whoever finds nobody asks all.
+ * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`. Among the
+ * nodes that have `$SYS` enabled, the one with the lowest id publishes. Each node first queries those with lower ids,
+ * and if none of them publishes, it collects the statistics of the rest.
  */
 export class SysPublisher {
   readonly #parts: SysParts
@@ -44,11 +45,11 @@ export class SysPublisher {
   constructor(parts: SysParts) {
     this.#parts = parts
     const { options, control, figures } = parts
-    control.handle(ASK, () => ({ ...figures(), publishes: options.enabled }))
+    control.handle(STATS_REQUEST, () => ({ ...figures(), publishes: options.enabled }))
   }
 
   start(): void {
-    if (this.#parts.options.enabled) this.#later()
+    if (this.#parts.options.enabled) this.#schedule()
   }
 
   stop(): void {
@@ -56,27 +57,27 @@ export class SysPublisher {
     this.#stopTimer()
   }
 
-  #later(): void {
+  #schedule(): void {
     if (this.#stopped) return
     const { clock, options } = this.#parts
     this.#stopTimer = clock.after(options.periodSeconds * 1_000, () => {
-      void this.#round().finally(() => this.#later())
+      void this.#publishAll().finally(() => this.#schedule())
     })
   }
 
-  async #round(): Promise<void> {
+  async #publishAll(): Promise<void> {
     const { version, clock, log } = this.#parts
-    const told = await this.#gather()
+    const stats = await this.#collect()
     if (this.#stopped) return
-    if (told === null) {
+    if (stats === null) {
       this.#topics = new SysTopics()
       return
     }
-    const values = this.#topics.look(told, version, clock.monotonic())
+    const values = this.#topics.look(stats, version, clock.monotonic())
     for (const { id, name } of this.#parts.members()) {
-      if (!told.has(id)) continue
+      if (!stats.has(id)) continue
       const node = `nodes/${name.replaceAll(/[/+#]/g, '_')}`
-      for (const [topic, value] of Object.entries(trafficTopics(told.get(id)!))) values[`${node}/${topic}`] = value
+      for (const [topic, value] of Object.entries(trafficTopics(stats.get(id)!))) values[`${node}/${topic}`] = value
     }
     const publishes = Object.entries(values).map(([topic, value]) => this.#publish(topic, value))
     const published = await Promise.allSettled(publishes)
@@ -84,27 +85,29 @@ export class SysPublisher {
     if (failed !== undefined && !this.#stopped) log.warn({ err: failed.reason }, 'Could not publish $SYS topics')
   }
 
-  /** By node; null: another one publishes. Who does not answer is left out. */
-  async #gather(): Promise<Map<string, Figures> | null> {
+  /**
+   * Collects statistics by node id, skipping nodes that do not respond. Returns null if another node is the publisher.
+   */
+  async #collect(): Promise<Map<string, Figures> | null> {
     const alive = this.#parts.members().filter(({ state }) => state === 'alive' || state === 'suspect')
-    const told = new Map<string, Figures>()
+    const stats = new Map<string, Figures>()
     const later: Member[] = []
     const self = alive.find((member) => member.self)
     for (const member of alive.toSorted((a, b) => (a.id < b.id ? -1 : 1))) {
-      if (member.self) told.set(member.id, this.#parts.figures())
+      if (member.self) stats.set(member.id, this.#parts.figures())
       else if (self !== undefined && member.id > self.id) later.push(member)
-      else if (await this.#ask(member, told)) return null
+      else if (await this.#queryNode(member, stats)) return null
     }
-    await Promise.all(later.map((member) => this.#ask(member, told)))
-    return told
+    await Promise.all(later.map((member) => this.#queryNode(member, stats)))
+    return stats
   }
 
-  /** True where that node publishes. */
-  async #ask({ id }: Member, told: Map<string, Figures>): Promise<boolean> {
+  /** Adds a node's statistics to the map. Returns true if that node has `$SYS` enabled. */
+  async #queryNode({ id }: Member, stats: Map<string, Figures>): Promise<boolean> {
     try {
-      const answer = await this.#parts.control.ask(id, { ask: ASK })
-      told.set(id, readFigures(answer))
-      return 'publishes' in answer && answer.publishes === true
+      const response = await this.#parts.control.ask(id, { ask: STATS_REQUEST })
+      stats.set(id, readFigures(response))
+      return 'publishes' in response && response.publishes === true
     } catch {
       return false
     }

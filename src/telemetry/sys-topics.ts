@@ -1,9 +1,9 @@
 import { type Figures, sumOf } from './node-stats.ts'
 
-/** Minutes over which mosquitto, and therefore everybody, averages. */
+/** The moving-average windows in minutes, the same as Mosquitto's. */
 const SPANS = [1, 5, 15] as const
 
-/** What is told as `load/...`: how much of it comes in a minute. */
+/** The counters that are published under `load/...` as per-minute rates. */
 const LOADS: readonly (readonly [string, keyof Figures])[] = [
   ['connections', 'connects'],
   ['bytes/received', 'bytesReceived'],
@@ -15,7 +15,7 @@ const LOADS: readonly (readonly [string, keyof Figures])[] = [
   ['publish/dropped', 'dropped'],
 ]
 
-/** What a node tells of itself: names are mosquitto's. */
+/** Returns the traffic topics and their values, under Mosquitto's names. */
 export function trafficTopics(figures: Figures): Record<string, string> {
   const { uptimeSeconds, ...counts } = figures
   const values = {
@@ -36,40 +36,40 @@ export function trafficTopics(figures: Figures): Record<string, string> {
 }
 
 /**
- * The values of `$SYS/broker/...` under mosquitto's names, of the whole cluster.
+ * Computes the cluster-wide values under `$SYS/broker/`, with Mosquitto's topic names.
  *
- * What grows is the sum of what the living nodes have counted since their starts. Loads are moving averages that begin
- * anew where another node goes on to publish them.
+ * Counters are sums over the live nodes, each since its own start. Loads are moving averages, which restart when
+ * another node takes over publishing.
  *
  * Source: mosquitto(8), "Broker Status".
  */
 export class SysTopics {
   readonly #loads = new Map<string, number>()
-  /** Of the last look, by node. */
+  /** The previous sample, by node id. */
   #before: ReadonlyMap<string, Figures> = new Map()
   #beforeMs: number | null = null
   #connectionsMax = 0
 
   /**
-   * @param told by each node's id
-   * @param nowMs monotonic
-   * @returns values by topic, without `$SYS/broker/`
+   * @param stats the current statistics, by node id
+   * @param nowMs monotonic time
+   * @returns values by topic, without the `$SYS/broker/` prefix
    */
-  look(told: ReadonlyMap<string, Figures>, version: string, nowMs: number): Record<string, string> {
-    const all = sumOf([...told.values()])
+  look(stats: ReadonlyMap<string, Figures>, version: string, nowMs: number): Record<string, string> {
+    const all = sumOf([...stats.values()])
     const { connections, queuedMessages, queuedBytes, retained } = all
     this.#connectionsMax = Math.max(this.#connectionsMax, connections)
-    const away = Math.max(0, all.sessions - all.attached)
+    const offline = Math.max(0, all.sessions - all.attached)
     const stored = {
-      'clients/disconnected': away,
-      'clients/total': connections + away,
+      'clients/disconnected': offline,
+      'clients/total': connections + offline,
       'clients/maximum': this.#connectionsMax,
       'store/messages/count': queuedMessages + retained,
       'store/messages/bytes': queuedBytes,
       'retained messages/count': retained,
-      'nodes/count': told.size,
+      'nodes/count': stats.size,
     }
-    this.#average(told, nowMs)
+    this.#average(stats, nowMs)
     const loads = [...this.#loads].map(([topic, value]) => [`load/${topic}`, value.toFixed(2)])
     return {
       ...{ version: `flockmq version ${version}`, ...trafficTopics(all), ...textsOf(stored) },
@@ -77,28 +77,31 @@ export class SysTopics {
     }
   }
 
-  #average(told: ReadonlyMap<string, Figures>, nowMs: number): void {
+  #average(stats: ReadonlyMap<string, Figures>, nowMs: number): void {
     const minutes = this.#beforeMs === null ? 0 : (nowMs - this.#beforeMs) / 60_000
     for (const [topic, name] of LOADS) {
-      const perMinute = minutes === 0 ? 0 : this.#grown(told, name) / minutes
+      const perMinute = minutes === 0 ? 0 : this.#increase(stats, name) / minutes
       for (const span of SPANS) {
         const key = `${topic}/${span}min`
         const kept = Math.exp(-minutes / span)
         this.#loads.set(key, perMinute + kept * ((this.#loads.get(key) ?? 0) - perMinute))
       }
     }
-    this.#before = told
+    this.#before = stats
     this.#beforeMs = nowMs
   }
 
-  /** A node that began anew has counted from 0; one that was not heard before tells no difference yet. */
-  #grown(told: ReadonlyMap<string, Figures>, name: keyof Figures): number {
-    let grown = 0
-    for (const [node, figures] of told) {
+  /**
+   * Returns a counter's increase since the previous sample. A restarted node counts from 0, and a node without a
+   * previous sample adds nothing.
+   */
+  #increase(stats: ReadonlyMap<string, Figures>, name: keyof Figures): number {
+    let increase = 0
+    for (const [node, figures] of stats) {
       const before = this.#before.get(node)
-      if (before !== undefined) grown += figures[name] < before[name] ? figures[name] : figures[name] - before[name]
+      if (before !== undefined) increase += figures[name] < before[name] ? figures[name] : figures[name] - before[name]
     }
-    return grown
+    return increase
   }
 }
 

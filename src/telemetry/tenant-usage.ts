@@ -3,25 +3,25 @@ import { OTHER_TENANTS } from '../events/index.ts'
 import type { StoredTenants, TenantStored } from '../inbox/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
-/** As many as have their traffic counted by name. */
+/** Maximum tenants with their own label value, the same limit as for the traffic metrics. */
 const TENANTS_MAX = 1_000
-/** Tenants read at a time: about 0.1 ms. */
+/** Tenants collected per step, which takes about 0.1 ms. */
 const PORTION = 32
 
-/** What tenants have in the ranges of sessions that this node leads. */
+/** Returns per-tenant session metrics for the inbox ranges that this node leads. */
 export function storedPortions(stored: StoredTenants, led?: ReadonlySet<string>): MetricSource[] {
   return inPortions([...stored.named(TENANTS_MAX, led)], collectTenant)
 }
 
-/** The same of retained messages. */
+/** Returns per-tenant metrics of retained messages. */
 export function retainedPortions(retained: ReadonlyMap<string, RetainStats>): MetricSource[] {
   const named: [string, RetainStats][] = []
   const others = { topics: 0, bytes: 0 }
-  for (const [tenant, has] of retained) {
-    if (named.length < TENANTS_MAX) named.push([tenant, has])
+  for (const [tenant, usage] of retained) {
+    if (named.length < TENANTS_MAX) named.push([tenant, usage])
     else {
-      others.topics += has.topics
-      others.bytes += has.bytes
+      others.topics += usage.topics
+      others.bytes += usage.bytes
     }
   }
   if (others.topics > 0) named.push([OTHER_TENANTS, others])
@@ -30,32 +30,49 @@ export function retainedPortions(retained: ReadonlyMap<string, RetainStats>): Me
 
 function inPortions<Has>(
   tenants: readonly [string, Has][],
-  collect: (sink: MetricSink, tenant: string, has: Has) => void,
+  collect: (sink: MetricSink, tenant: string, usage: Has) => void,
 ): MetricSource[] {
   const portions: MetricSource[] = []
   for (let i = 0; i < tenants.length; i += PORTION) {
     const portion = tenants.slice(i, i + PORTION)
     portions.push({
       collect: (sink) => {
-        for (const [tenant, has] of portion) collect(sink, tenant, has)
+        for (const [tenant, usage] of portion) collect(sink, tenant, usage)
       },
     })
   }
   return portions
 }
 
-function collectTenant(sink: MetricSink, tenant: string, has: TenantStored): void {
+function collectTenant(sink: MetricSink, tenant: string, usage: TenantStored): void {
   const gauge = (name: string, help: string, value: number) => sink.gauge(name, help, value, { tenant })
-  gauge('flockmq_tenant_sessions', 'Persistent sessions of the tenant, where their range is led', has.sessions)
-  gauge('flockmq_tenant_queued_messages', 'Messages in their queues', has.messages)
-  gauge('flockmq_tenant_queued_bytes', 'Bytes in their queues', has.bytes)
-  gauge('flockmq_tenant_persistent_subscriptions', 'Their subscriptions', has.subscriptions)
-  const members = 'Those of them that share a subscription, once for each'
-  gauge('flockmq_tenant_shared_subscriptions', members, has.members)
+  gauge('flockmq_tenant_sessions', 'Persistent sessions of the tenant in ranges that this node leads', usage.sessions)
+  gauge(
+    'flockmq_tenant_queued_messages',
+    "Messages queued for the tenant's sessions in ranges that this node leads",
+    usage.messages,
+  )
+  gauge(
+    'flockmq_tenant_queued_bytes',
+    "Bytes queued for the tenant's sessions in ranges that this node leads",
+    usage.bytes,
+  )
+  gauge(
+    'flockmq_tenant_persistent_subscriptions',
+    "Subscriptions of the tenant's persistent sessions in ranges that this node leads",
+    usage.subscriptions,
+  )
+  const members = "Shared subscriptions of the tenant's persistent sessions in ranges that this node leads"
+  gauge('flockmq_tenant_shared_subscriptions', members, usage.members)
 }
 
 function collectRetained(sink: MetricSink, tenant: string, { topics, bytes }: RetainStats): void {
-  const help = 'Retained messages of the tenant, where their range is led'
+  const help = 'Retained messages of the tenant in ranges that this node leads'
   sink.gauge('flockmq_tenant_retain_topics', help, topics, { tenant })
-  sink.gauge('flockmq_tenant_retain_bytes', 'Their bytes', bytes, { tenant })
+  sink.gauge(
+    'flockmq_tenant_retain_bytes',
+    "Bytes of the tenant's retained messages in ranges that this node leads",
+    bytes,
+    { tenant },
+  )
 }

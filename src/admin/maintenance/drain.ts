@@ -10,9 +10,9 @@ export interface DrainInfo {
   node: string
   id: HostId
   draining: boolean
-  /** Clients that are still here. */
+  /** Clients still connected to the node. */
   connections: number
-  /** Ranges that it leads and another node could. */
+  /** Ranges that the node still leads and could hand over. */
   leaders: number
   /** Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop. Absent from older nodes. */
   quorumAtRisk?: string[] | undefined
@@ -22,83 +22,86 @@ export interface DrainOptions {
   control: Control
   names: Names
   keeper: Pick<Keeper, 'drain' | 'endDrain' | 'draining' | 'leadersToGive'>
-  /** Null: this node serves no clients. */
+  /** Null if this node serves no MQTT clients. */
   mover: Mover | null
   connections(): number
   quorumAtRisk?(): string[]
-  /** Tells other nodes whether this one takes new clients. */
+  /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
-  /** Where all clients of a node could go; null: nowhere. */
+  /** Returns the redirect targets for all clients of a node, or null if no other node can take them. */
   placesFor(node: HostId): Promise<MoveOrder['to'] | null>
-  /** Clients that are sent away a second, unless an operator says otherwise. */
+  /** The default number of clients to disconnect per second. */
   perSecond: number
   log: Logger
 }
 
-const ASK_DRAIN = 'drain'
+const DRAIN_REQUEST = 'drain'
 const PER_SECOND_MAX = 100_000
-/** After that what could not be handed over is left to the balancers. */
+/** Time limit for leadership transfers. The balancers move any leaderships that remain after it. */
 const HAND_OVER_MS_MAX = 10_000
 
-type Told = Omit<DrainInfo, 'node' | 'id'>
+type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
 type Order = Pick<MoveOrder, 'perSecond' | 'to'>
 
 /**
- * A node before its maintenance: it leads nothing, takes no client, and sends those that it has to others at a bounded
- * rate. It keeps its replicas. Its next start ends that.
+ * Drains a node for maintenance. The node transfers its range leaderships, rejects new clients and disconnects its
+ * existing clients at a limited rate. It keeps its replicas. A restart ends the drain.
  */
 export class Drain {
   readonly #options: DrainOptions
 
   constructor(options: DrainOptions) {
     this.#options = options
-    options.control.handle(ASK_DRAIN, (question) => this.#obey(question))
+    options.control.handle(DRAIN_REQUEST, (request) => this.#handleRequest(request))
   }
 
   info(node: string): Promise<DrainInfo> {
-    return this.#ask(node, {})
+    return this.#request(node, {})
   }
 
-  /** @param perSecond null: as configured */
+  /** @param perSecond clients to disconnect per second, or null for the configured rate */
   async begin(node: string, perSecond: number | null): Promise<DrainInfo> {
     const { names, placesFor } = this.#options
     const id = names.find(node)
     const to = await placesFor(id)
     if (to === null) {
-      const why = 'no other node that is ready could serve its clients'
+      const why = 'no other node is ready to serve its clients'
       throw new BrokerError('CONFLICT', `Cannot drain ${names.of(id)}: ${why}`)
     }
-    return await this.#ask(node, { order: { perSecond, to } })
+    return await this.#request(node, { order: { perSecond, to } })
   }
 
-  /** It serves clients again, and gets leaders as the balancers see fit. */
+  /** Ends the drain. The node accepts clients again, and the balancers may give it leaderships. */
   cancel(node: string): Promise<DrainInfo> {
-    return this.#ask(node, { order: null })
+    return this.#request(node, { order: null })
   }
 
-  /** @param order absent: it is only asked for */
-  async #ask(node: string, more: { order?: object | null }): Promise<DrainInfo> {
+  /**
+   * Sends a drain request to a node. An `order` starts the drain, null cancels it, and no `order` only reads the
+   * status.
+   */
+  async #request(node: string, more: { order?: object | null }): Promise<DrainInfo> {
     const { names, control } = this.#options
     const id = names.find(node)
-    const told = (await control.ask(id, { ask: ASK_DRAIN, ...more })) as Told
-    return { node: names.of(id), id, ...told }
+    const status = (await control.ask(id, { ask: DRAIN_REQUEST, ...more })) as DrainStatus
+    return { node: names.of(id), id, ...status }
   }
 
-  // --- this node's part
+  // --- Request handler on the drained node
 
-  #obey({ order }: Question): Told {
+  #handleRequest({ order }: Question): DrainStatus {
     const { keeper, mover, connections, quorumAtRisk, announce, log } = this.#options
     if (order === null && keeper.draining) {
       keeper.endDrain()
       mover?.reopen()
       announce(false)
-      log.info({}, 'An operator has ended the drain: clients are served again')
+      log.info({}, 'Drain cancelled: accepting clients again')
     } else if (order !== undefined && order !== null) {
-      const way = this.#orderOf(order)
+      const parsed = this.#parseOrder(order)
       void keeper.drain(HAND_OVER_MS_MAX)
       announce(true)
-      mover?.empty(way)
-      log.info({ perSecond: way.perSecond }, 'An operator drains this node: leaders and clients go to others')
+      mover?.empty(parsed)
+      log.info({ perSecond: parsed.perSecond }, 'Drain started: moving range leaderships and clients to other nodes')
     }
     return {
       draining: keeper.draining,
@@ -108,12 +111,12 @@ export class Drain {
     }
   }
 
-  /** From another node, which may be of another version. */
-  #orderOf(order: unknown): Order {
+  /** Validates a drain order. It comes from another node, which may run a different version. */
+  #parseOrder(order: unknown): Order {
     const { perSecond, to } = order as { perSecond: unknown; to: unknown }
     const rate = perSecond ?? this.#options.perSecond
     const known = Number.isInteger(rate) && (rate as number) > 0 && (rate as number) <= PER_SECOND_MAX
-    if (known && Array.isArray(to) && to.every(isPlace)) return { perSecond: rate as number, to }
+    if (known && Array.isArray(to) && to.every(isTarget)) return { perSecond: rate as number, to }
     throw new BrokerError(
       'INVALID_ARGUMENT',
       `Cannot drain: "perSecond" must be an integer from 1 to ${PER_SECOND_MAX}`,
@@ -121,7 +124,7 @@ export class Drain {
   }
 }
 
-function isPlace(place: unknown): place is MoveOrder['to'][number] {
-  const { reference, count } = (place ?? {}) as Record<string, unknown>
+function isTarget(target: unknown): target is MoveOrder['to'][number] {
+  const { reference, count } = (target ?? {}) as Record<string, unknown>
   return typeof reference === 'string' && Number.isSafeInteger(count)
 }

@@ -10,10 +10,10 @@ export interface LogLevelList {
   silent: SilentNode[]
 }
 
-/** What is to be written from now on; null: as configured. */
+/** A log level change. A null `level` restores the configured level. */
 export interface LogLevelWish {
   level: LogLevel | null
-  /** Name or id; null: all nodes. */
+  /** Node name or id, or null for all nodes. */
   node: string | null
 }
 
@@ -23,34 +23,34 @@ export interface LogLevelOptions {
   names: Names
   log: LeveledLogger
   configured: LogLevel
-  /** Told at each change, so that what the log leaves out is not made either. */
+  /** Called on every change, so that the node can stop generating events that would not be logged. */
   changed(level: LogLevel): void
 }
 
-const ASK_LEVEL = 'log-level'
+const LOG_LEVEL_REQUEST = 'log-level'
 
-/** How much nodes write to their logs: changed while they run, and as configured again after a restart. */
+/** Reads and changes the log levels of running nodes. A restart restores the configured level. */
 export class LogLevels {
   readonly #options: LogLevelOptions
 
   constructor(options: LogLevelOptions) {
     this.#options = options
-    options.control.handle(ASK_LEVEL, ({ set }) => this.#obey(set))
+    options.control.handle(LOG_LEVEL_REQUEST, ({ set }) => this.#handleRequest(set))
   }
 
   list(): Promise<LogLevelList> {
-    return this.#ask({}, null)
+    return this.#request({}, null)
   }
 
   set({ level, node }: LogLevelWish): Promise<LogLevelList> {
-    return this.#ask({ set: level }, node)
+    return this.#request({ set: level }, node)
   }
 
-  async #ask(more: { set?: LogLevel | null }, node: string | null): Promise<LogLevelList> {
+  async #request(more: { set?: LogLevel | null }, node: string | null): Promise<LogLevelList> {
     const { everywhere, names } = this.#options
     const only = node === null ? null : names.find(node)
-    const question = { ask: ASK_LEVEL, ...more }
-    const { answers, silent } = await everywhere.ask<{ level: LogLevel; configured: LogLevel }>(question, { only })
+    const request = { ask: LOG_LEVEL_REQUEST, ...more }
+    const { answers, silent } = await everywhere.ask<{ level: LogLevel; configured: LogLevel }>(request, { only })
     const nodes = answers.map(({ node: { id }, answer: { level, configured } }) => ({
       node: names.of(id),
       level,
@@ -59,15 +59,16 @@ export class LogLevels {
     return { nodes: nodes.sort((a, b) => (a.node < b.node ? -1 : 1)), silent }
   }
 
-  /** @param set undefined: it is only asked for */
-  #obey(set: unknown): object {
+  /** @param set the new level, null for the configured one, or undefined to only read it */
+  #handleRequest(set: unknown): object {
     const { log, configured, changed } = this.#options
     if (set !== undefined) {
       const level = set === null ? configured : LOG_LEVELS.find((each) => each === set)
-      if (level === undefined) throw new BrokerError('INVALID_ARGUMENT', 'Cannot change the log: no such level here')
+      if (level === undefined)
+        throw new BrokerError('INVALID_ARGUMENT', 'Cannot change the log level: this node does not know that level')
       if (level !== log.level) {
-        // Whatever the level, this line shows where the log begins to say more, or less.
-        log.error({ from: log.level, to: level }, 'An operator has changed the level of this log')
+        // Logged as an error so that the change appears in the log at every level.
+        log.error({ from: log.level, to: level }, 'Log level changed by an operator')
         log.level = level
         changed(level)
       }

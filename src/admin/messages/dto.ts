@@ -6,12 +6,12 @@ import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } f
 import { isValidTopicName } from '../../base/topic.ts'
 import { decodeForwarded, encodeForwarded, type ForwardedProperties } from '../../mqtt/codec/index.ts'
 
-/** Of a text or of binary data in a packet (MQTT 5.0 1.5.4, 1.5.6). */
+/** Maximum size of a string or binary field in a packet (MQTT 5.0 1.5.4, 1.5.6). */
 const FIELD_BYTES_MAX = 65_535
 
 /**
- * A message as callers write it. What is text in most messages and bytes in some has two names: one for the text, one
- * for its bytes in base64. Without either it is empty.
+ * A message in the JSON form that API callers send. The payload and the correlation data each have a text field and a
+ * `Base64` field for binary content. If neither is set, the value is empty.
  */
 export interface GivenMessage {
   topic: string
@@ -25,28 +25,46 @@ export interface GivenMessage {
   responseTopic?: string
   correlationData?: string
   correlationDataBase64?: string
-  /** A name that occurs more than once has a list. */
+  /** A property name that occurs more than once has a list of values. */
   userProperties?: Readonly<Record<string, string | readonly string[]>>
   clientId?: string
 }
 
 const text = (description: string) => ({ type: 'string', maxLength: FIELD_BYTES_MAX, description }) as const
 
-/** Fields of {@link GivenMessage} but its topic and payload: those that fit into a query as well. */
+/** Schemas of the {@link GivenMessage} options that are simple enough to also be query parameters. */
 export const MESSAGE_OPTIONS = {
-  qos: { type: 'integer', enum: [0, 1, 2], default: 0, description: 'from 1 on the answer means: stored' },
-  retain: { type: 'boolean', default: false, description: 'kept for later subscribers; an empty payload clears' },
-  expirySeconds: { type: 'integer', minimum: 0, maximum: 0xffff_fffe, description: 'absent: it does not expire' },
-  payloadFormatIndicator: { type: 'integer', enum: [0, 1], description: '1: the payload is UTF-8, and is checked' },
-  contentType: text('such as application/json'),
-  responseTopic: text('where an answer is to go'),
-  correlationData: text('what an answer is to carry'),
-  clientId: text('whose message it is: its own subscriptions with no-local do not get it'),
+  qos: {
+    type: 'integer',
+    enum: [0, 1, 2],
+    default: 0,
+    description: 'Quality of service. At 1 and 2, the response confirms that the message is persisted.',
+  },
+  retain: {
+    type: 'boolean',
+    default: false,
+    description: 'Retain the message for future subscribers. An empty payload deletes the retained message.',
+  },
+  expirySeconds: {
+    type: 'integer',
+    minimum: 0,
+    maximum: 0xffff_fffe,
+    description: 'Message Expiry Interval. By default the message never expires.',
+  },
+  payloadFormatIndicator: {
+    type: 'integer',
+    enum: [0, 1],
+    description: '1 declares that the payload is UTF-8, and the broker validates it.',
+  },
+  contentType: text('Content Type, such as application/json.'),
+  responseTopic: text('Response Topic, for request/response messaging.'),
+  correlationData: text('Correlation Data, as text.'),
+  clientId: text("The client id to publish as. That client's No Local subscriptions do not receive the message."),
 } as const
 
 const BASE64 = { type: 'string', contentEncoding: 'base64' } as const
 
-/** Of a body with a message as large as a packet may be, in base64; a batch may have as much. */
+/** Returns the request body limit, which fits one maximum-size message in base64. A batch has the same limit. */
 export function messageBodyBytes(packetBytesMax: number): number {
   return Math.ceil((packetBytesMax * 4) / 3) + FIELD_BYTES_MAX
 }
@@ -58,19 +76,19 @@ export const MESSAGE = {
   additionalProperties: false,
   properties: {
     topic: { type: 'string', minLength: 1, maxLength: FIELD_BYTES_MAX },
-    payload: { type: 'string', description: 'text' },
-    payloadBase64: { ...BASE64, description: 'bytes, instead of a text' },
+    payload: { type: 'string', description: 'A text payload.' },
+    payloadBase64: { ...BASE64, description: 'A binary payload, instead of `payload`.' },
     ...MESSAGE_OPTIONS,
-    correlationDataBase64: { ...BASE64, description: 'bytes, instead of a text' },
+    correlationDataBase64: { ...BASE64, description: 'Binary Correlation Data, instead of `correlationData`.' },
     userProperties: {
       type: 'object',
-      description: 'names and texts; a name that occurs more than once has a list',
+      description: 'User Properties by name. A name that occurs more than once has a list of values.',
       additionalProperties: { anyOf: [{ type: 'string' }, { type: 'array', items: { type: 'string' } }] },
     },
   },
 } as const
 
-/** The message that is meant; its topic is checked by whoever routes it. */
+/** Converts the JSON form to a Message. The topic is not validated here, but by the router. */
 export function toMessage(given: GivenMessage, payload: Uint8Array | null, timestamp: number): Message {
   return {
     topic: given.topic,
@@ -91,11 +109,13 @@ function propertiesOf(given: GivenMessage): Uint8Array {
   if (payloadFormatIndicator !== undefined) properties.payloadFormatIndicator = payloadFormatIndicator
   if (contentType !== undefined) properties.contentType = checkText('contentType', contentType)
   if (responseTopic !== undefined) {
-    if (!isValidTopicName(responseTopic)) throw wrong(`"responseTopic" is no topic name: ${quote(responseTopic)}`)
+    if (!isValidTopicName(responseTopic))
+      throw invalidMessage(`"responseTopic" is not a valid topic name: ${quote(responseTopic)}`)
     properties.responseTopic = responseTopic
   }
   if (correlationData !== null) {
-    if (correlationData.length > FIELD_BYTES_MAX) throw wrong(`"correlationData" is over ${FIELD_BYTES_MAX} bytes`)
+    if (correlationData.length > FIELD_BYTES_MAX)
+      throw invalidMessage(`"correlationData" is over ${FIELD_BYTES_MAX} bytes`)
     properties.correlationData = correlationData
   }
   if (userProperties !== undefined) {
@@ -113,37 +133,40 @@ function propertiesOf(given: GivenMessage): Uint8Array {
 
 function bytesOf(name: string, text: string | undefined, base64: string | undefined): Buffer | null {
   if (base64 === undefined) return text === undefined ? null : Buffer.from(text)
-  if (text !== undefined) throw wrong(`"${name}" and "${name}Base64" exclude each other`)
-  if (!/^[\w+/-]*={0,2}$/.test(base64)) throw wrong(`"${name}Base64" is not base64`)
+  if (text !== undefined) throw invalidMessage(`"${name}" and "${name}Base64" are mutually exclusive`)
+  if (!/^[\w+/-]*={0,2}$/.test(base64)) throw invalidMessage(`"${name}Base64" is not base64`)
   return Buffer.from(base64, 'base64')
 }
 
 function checkText(name: string, value: string): string {
-  if (value.includes('\0')) throw wrong(`"${name}" holds U+0000`) // [MQTT-1.5.4-2]
+  if (value.includes('\0')) throw invalidMessage(`"${name}" contains U+0000`) // [MQTT-1.5.4-2]
   if (value.length * 3 <= FIELD_BYTES_MAX || Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
-  throw wrong(`"${name}" is over ${FIELD_BYTES_MAX} bytes`)
+  throw invalidMessage(`"${name}" is over ${FIELD_BYTES_MAX} bytes`)
 }
 
-function wrong(what: string): BrokerError {
+function invalidMessage(what: string): BrokerError {
   return new BrokerError('INVALID_ARGUMENT', `Cannot publish a message: ${what}`)
 }
 
-/** For an error: what the caller wrote, and no more of it than helps. */
+/** Quotes caller input for an error message, truncated to 100 characters. */
 export function quote(value: string): string {
   return JSON.stringify(value.length > 100 ? `${value.slice(0, 100)}...` : value)
 }
 
-/** A message as readers see it, in the words of {@link GivenMessage}. */
+/** A message in the JSON form that the API returns. It has the same field names as {@link GivenMessage}. */
 export interface ShownMessage extends GivenMessage {
   qos: QoS
   retain: boolean
-  /** Of the payload. */
+  /** The payload size. */
   bytes: number
-  /** When the broker accepted it, in ISO 8601. */
+  /** When the broker accepted the message, in ISO 8601. */
   time: string
 }
 
-/** Without `payload`: what one may know who may not read messages. `expirySeconds` is what is left. */
+/**
+ * Converts a message to its JSON form, with the remaining lifetime as `expirySeconds`. If `payload` is false, the
+ * payload and properties are omitted, for callers that may not read messages.
+ */
 export function showMessage(message: Message, clock: Clock, payload: boolean): ShownMessage {
   const { topic, qos, retain, publisher, timestamp } = message
   const expirySeconds = remainingExpirySeconds(message, clock.now())
@@ -158,7 +181,7 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): S
   }
 }
 
-/** As text where it is one. */
+/** Returns the bytes as a text field if they are valid UTF-8, otherwise as a `Base64` field. */
 export function showBytes(name: 'payload' | 'correlationData', bytes: Uint8Array): Partial<GivenMessage> {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') }

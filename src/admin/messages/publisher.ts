@@ -10,14 +10,18 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import type { QuotaBook, RateName, SettingsSource } from '../../tenant/index.ts'
 import { type GivenMessage, quote, toMessage } from './dto.ts'
 
-/** What is published over HTTP and not answered yet: of more, callers are asked to come again. */
+/** Maximum total size of pending HTTP publishes. Above it, callers get OVERLOADED. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** What a message costs beside its bytes. */
+/** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 
-/** The rates that would slow a client, by what a message needs. */
-const ANY: readonly RateName[] = ['inboundMessagesPerSecond', 'inboundBytesPerSecond', 'persistentFanoutBytesPerSecond']
-const RETAINING: readonly RateName[] = ['retainSetsPerSecond', 'retainSetBytesPerSecond']
+/** The rate quotas that apply to every publish. Those on the next line also apply to a retained one. */
+const PUBLISH_RATES: readonly RateName[] = [
+  'inboundMessagesPerSecond',
+  'inboundBytesPerSecond',
+  'persistentFanoutBytesPerSecond',
+]
+const RETAIN_RATES: readonly RateName[] = ['retainSetsPerSecond', 'retainSetBytesPerSecond']
 
 export interface PublisherParts {
   router: Router
@@ -26,23 +30,23 @@ export interface PublisherParts {
   quotas: QuotaBook
   hlc: HybridClock
   clock: Clock
-  /** The node's own limit; the tenant's counts too. */
+  /** The node's packet size limit. The tenant's limit also applies. */
   packetBytesMax: number
 }
 
-/** What a publisher is told, in the words of a PUBACK. */
+/** The result of a publish, as a PUBACK would report it. */
 export interface Published {
-  /** 0, or 16 where nobody has subscribed. */
+  /** 0, or 16 if no subscriber matched. */
   reasonCode: number
   reason: string
 }
 
-/** One of a batch: published, or why not. */
+/** The result of one message in a batch. `error` and `code` are set if it was not published. */
 export type Outcome = Published & { error?: string; code?: string }
 
 /**
- * Publishes for callers that are no clients: with the tenant's rules for a PUBLISH, and answered when it is stored wherever
- * it must be.
+ * Publishes messages for API callers. It applies the tenant's rules for an MQTT PUBLISH, and resolves once the message
+ * is persisted wherever it must be.
  */
 export class Publisher {
   readonly #parts: PublisherParts
@@ -52,52 +56,55 @@ export class Publisher {
     this.#parts = parts
   }
 
-  /** @param payload as it came; null: it is in `given` */
+  /** @param payload the raw payload, or null to take it from `given` */
   async publish(tenant: TenantId, given: GivenMessage, payload: Uint8Array | null = null): Promise<Published> {
     const message = this.accept(tenant, given, payload)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
     if (this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
       throw new BrokerError(
         'OVERLOADED',
-        'Cannot publish: too much waits to be stored on this node; send it again later',
+        'Cannot publish: too many messages are waiting to be persisted on this node; retry later',
       )
     }
     this.#waitingBytes += bytes
     try {
       const matched = await this.#parts.router.publishMessage(tenant, message)
-      return matched === 0 ? NOBODY : SUCCESS
+      return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
     } finally {
       this.#waitingBytes -= bytes
     }
   }
 
-  /** In their order; one that fails keeps none of the others back. */
+  /** Publishes the messages in order. A failed message does not stop the others. */
   publishAll(tenant: TenantId, messages: readonly GivenMessage[]): Promise<Outcome[]> {
     return Promise.all(messages.map((given) => this.publish(tenant, given).catch(outcomeOf)))
   }
 
-  /** The message, where a client of the tenant could publish it now; it counts towards the tenant's rates. */
+  /**
+   * Builds the message and charges it to the tenant's rate quotas. Throws if a client of the tenant could not publish
+   * it now.
+   */
   accept(tenant: TenantId, given: GivenMessage, payload: Uint8Array | null = null): Message {
     const { router, settings, traffic, quotas, hlc, clock } = this.#parts
     const topic = Buffer.from(given.topic)
     const slot = router.find(tenant, topic, 0, topic.length)
     if (typeof slot === 'number') {
-      const rule = "a topic is not empty, holds no + and #, and keeps to the tenant's limits on topics"
-      throw new Refusal(REASON.TOPIC_NAME_INVALID, given, rule)
+      const rule = "a topic must not be empty, contain + or #, or exceed the tenant's topic limits"
+      throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
     }
     if (slot.hasControlCharacters && settings.of(tenant).rejectControlCharacters) {
       const rule = 'the topic contains a control character or a non-character, and "rejectControlCharacters" is on'
-      throw new Refusal(REASON.TOPIC_NAME_INVALID, given, rule)
+      throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
     }
-    if (slot.reserved) throw new Refusal(REASON.NOT_AUTHORIZED, given, 'the broker alone publishes there')
+    if (slot.reserved) throw new PublishRejected(REASON.NOT_AUTHORIZED, given, 'the topic is reserved for the broker')
     const message = toMessage(given, payload, hlc.next(clock.now()))
     message.topic = slot.entry.topic
     const bytes = packetBytes(message)
     this.#check(settings.of(tenant), given, message, bytes)
     const use = quotas.of(tenant)
-    const spent = use.spent(ANY) ?? (message.retain ? use.spent(RETAINING) : null)
+    const spent = use.spent(PUBLISH_RATES) ?? (message.retain ? use.spent(RETAIN_RATES) : null)
     if (spent !== null) {
-      const why = `tenant "${tenant}" has used up its ${spent}; send it again later`
+      const why = `tenant "${tenant}" has exceeded its quota ${spent}; retry later`
       throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(given.topic)}: ${why}`)
     }
     use.receive(1, bytes)
@@ -108,22 +115,30 @@ export class Publisher {
   #check(settings: TenantSettings, given: GivenMessage, message: Message, bytes: number): void {
     const { maximumQos, retainEnabled, payloadFormatValidation } = settings
     if (message.qos > maximumQos) {
-      throw new Refusal(REASON.QOS_NOT_SUPPORTED, given, `the tenant's highest is ${maximumQos}`)
+      throw new PublishRejected(REASON.QOS_NOT_SUPPORTED, given, `the tenant's maximum QoS is ${maximumQos}`)
     }
     if (message.retain && !retainEnabled) {
-      throw new Refusal(REASON.RETAIN_NOT_SUPPORTED, given, 'the tenant has "retainEnabled" off')
+      throw new PublishRejected(REASON.RETAIN_NOT_SUPPORTED, given, 'the tenant has "retainEnabled" off')
     }
     const bytesMax = Math.min(settings.packetBytesMax, this.#parts.packetBytesMax)
     if (bytes > bytesMax) {
-      throw new Refusal(REASON.PACKET_TOO_LARGE, given, `it has ${bytes} bytes as a packet, allowed are ${bytesMax}`)
+      throw new PublishRejected(
+        REASON.PACKET_TOO_LARGE,
+        given,
+        `the packet would be ${bytes} bytes, but the limit is ${bytesMax}`,
+      )
     }
     if (given.payloadFormatIndicator !== 1 || !payloadFormatValidation || isUtf8(message.payload)) return
-    throw new Refusal(REASON.PAYLOAD_FORMAT_INVALID, given, 'the payload is not UTF-8 as its format says')
+    throw new PublishRejected(
+      REASON.PAYLOAD_FORMAT_INVALID,
+      given,
+      '"payloadFormatIndicator" is 1, but the payload is not valid UTF-8',
+    )
   }
 }
 
-/** A message that no client could publish either, with the reason code that it would get. */
-class Refusal extends BrokerError {
+/** A rejected publish, with the reason code that an MQTT client would get for the same message. */
+class PublishRejected extends BrokerError {
   readonly #reasonCode: number
 
   constructor(reasonCode: number, { topic }: GivenMessage, why: string) {
@@ -137,7 +152,7 @@ class Refusal extends BrokerError {
 }
 
 const SUCCESS: Published = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
-const NOBODY: Published = {
+const NO_SUBSCRIBERS: Published = {
   reasonCode: REASON.NO_MATCHING_SUBSCRIBERS,
   reason: reasonName(REASON.NO_MATCHING_SUBSCRIBERS),
 }
@@ -150,7 +165,7 @@ function outcomeOf(error: unknown): Outcome {
 
 const out = new PublishOut()
 
-/** What a client would have sent. */
+/** Returns the size of the message as an MQTT 5 PUBLISH packet. */
 function packetBytes(message: Message): number {
   out.version = 5
   out.qos = message.qos

@@ -5,23 +5,25 @@ import type { Control, Question } from '../../rpc/admin-rpc.ts'
 import type { GivenMessage } from './dto.ts'
 import type { Outcome, Published, Publisher } from './publisher.ts'
 
-const ASK = 'publish'
-/** Longer than a message waits for a majority. */
-const ASK_MS_MAX = 15_000
+const PUBLISH_REQUEST = 'publish'
+/** Timeout of a forwarded publish. It is longer than the time that a publish waits for a quorum. */
+const TIMEOUT_MS = 15_000
 
 export interface RelayParts {
   control: Control
   members(): readonly Member[]
 }
 
-/** Answers nodes that publish through this one. */
+/** Registers the handler for publishes that other nodes forward to this one. */
 export function publishForOthers(control: Control, publisher: Publisher): void {
-  control.handle(ASK, async ({ tenant, messages }: Question) => {
+  control.handle(PUBLISH_REQUEST, async ({ tenant, messages }: Question) => {
     return { outcomes: await publisher.publishAll(tenant as TenantId, messages as GivenMessage[]) }
   })
 }
 
-/** Publishes for a node that follows no subscriptions: one that has clients does it. */
+/**
+ * Forwards publishes to a node with the `mqtt` role. Nodes without that role use it, because they have no route table.
+ */
 export class Relay implements Pick<Publisher, 'publish' | 'publishAll'> {
   readonly #parts: RelayParts
   #next = 0
@@ -42,15 +44,15 @@ export class Relay implements Pick<Publisher, 'publish' | 'publishAll'> {
   async publishAll(tenant: TenantId, messages: readonly GivenMessage[]): Promise<Outcome[]> {
     const nodes = withClients(this.#parts.members())
     if (nodes.length === 0) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot publish: this node has no clients, and sees no other node that has')
+      throw new BrokerError('UNAVAILABLE', 'Cannot publish: no live node has the role "mqtt"')
     }
     const { id } = nodes[this.#next++ % nodes.length]!
-    const answer = await this.#parts.control.ask(id, { ask: ASK, tenant, messages }, ASK_MS_MAX)
-    return (answer as { outcomes: Outcome[] }).outcomes
+    const response = await this.#parts.control.ask(id, { ask: PUBLISH_REQUEST, tenant, messages }, TIMEOUT_MS)
+    return (response as { outcomes: Outcome[] }).outcomes
   }
 }
 
-/** Nodes that live and get messages for subscribers. */
+/** Returns the live nodes that have the `mqtt` role. */
 export function withClients(members: readonly Member[]): readonly Member[] {
   return members.filter(({ state, roles }) => state === 'alive' && roles.includes('mqtt'))
 }

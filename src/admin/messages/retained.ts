@@ -8,10 +8,10 @@ import type { Retain, RetainLimits, RetainResult } from '../../retain/index.ts'
 import { type GivenMessage, quote, type ShownMessage, showMessage } from './dto.ts'
 import type { Publisher } from './publisher.ts'
 
-/** Of one page; a message larger than that comes alone. */
+/** Maximum bytes per page. A larger message gets a page of its own. */
 const PAGE_BYTES = 1024 * 1024
 export const PAGE_MESSAGES_MAX = 500
-/** Of what is cleared, which needs no room. */
+/** Deleting a message needs no capacity, so no quota applies. */
 const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 
 export interface RetainedParts {
@@ -24,12 +24,12 @@ export interface RetainedParts {
 
 export interface RetainedQuery {
   filter: string
-  /** `next` of the page before; empty: from the first. */
+  /** The `next` cursor of the previous page, or empty for the first page. */
   after: string
   limit: number
 }
 
-/** Retained messages of a tenant, by hand: subscribers that are there are told nothing of what is changed. */
+/** Reads and changes a tenant's retained messages for the API. Changes are not delivered to current subscribers. */
 export class Retained {
   readonly #parts: RetainedParts
 
@@ -37,7 +37,7 @@ export class Retained {
     this.#parts = parts
   }
 
-  /** In the order of topics. A page may hold fewer than `limit`, or none, and have a next one. */
+  /** Lists messages in topic order. A page may be short or empty and still have a next one. */
   async list(
     tenant: TenantId,
     query: RetainedQuery,
@@ -54,7 +54,7 @@ export class Retained {
     return showMessage(message, this.#parts.clock, true)
   }
 
-  /** As a PUBLISH with RETAIN does, for later subscribers only. */
+  /** Stores the message like a PUBLISH with RETAIN, but without delivering it to current subscribers. */
   async set(tenant: TenantId, given: GivenMessage): Promise<{ result: RetainResult }> {
     const message = this.#parts.publisher.accept(tenant, { ...given, retain: true })
     return { result: await this.#parts.retainer.set(tenant, message) }
@@ -65,7 +65,7 @@ export class Retained {
     return { cleared: message === null ? 0 : await this.#clear(tenant, [message]) }
   }
 
-  /** One page of them. */
+  /** Deletes one page of the messages that match the filter. */
   async clearMatching(tenant: TenantId, query: RetainedQuery): Promise<{ cleared: number; next: string | null }> {
     const { messages, next } = await this.#page(tenant, query)
     return { cleared: await this.#clear(tenant, messages), next }
@@ -89,7 +89,7 @@ export class Retained {
     return { messages: page.messages, next: page.next === null ? null : Buffer.from(page.next).toString('base64url') }
   }
 
-  /** Each by its own time: one that has come since then stays. */
+  /** Deletes each message using its own timestamp, so that a newer message on the same topic survives. */
   async #clear(tenant: TenantId, messages: readonly Message[]): Promise<number> {
     const { retain, events } = this.#parts
     const results = await Promise.all(

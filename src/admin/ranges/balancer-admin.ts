@@ -24,15 +24,15 @@ import type { Names } from '../node-names.ts'
 
 export interface SteeringOptions {
   meta: MetaRanges
-  /** As this node knows it. */
+  /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
   replication: Replication
-  /** In force. */
+  /** Returns the effective balancer rules. */
   rules(): Rules
-  /** All, as a dry run sees it. */
+  /** Returns the view of the whole cluster that a dry run plans with. */
   landscape(): Landscape
   names: Names
-  /** Wall clock, ms. */
+  /** Returns the wall-clock time in milliseconds. */
   now(): number
 }
 
@@ -40,7 +40,7 @@ export interface RuleInfo {
   name: string
   value: string
   source: 'default' | 'configuration' | 'set'
-  /** What it would be if nobody had set it. */
+  /** The configured or default value, which applies when the rule is not set through the API. */
   otherwise: string
 }
 
@@ -53,7 +53,7 @@ export interface BalancerInfo {
 export interface PlanItem {
   balancer: BalancerName
   range: string
-  /** Whose store carries it out. */
+  /** The node whose store executes the action. */
   node: string
   id: string
   action: Action['type']
@@ -62,18 +62,18 @@ export interface PlanItem {
 
 export interface BalancerList {
   balancers: BalancerInfo[]
-  /** What they would do now: a dry run over the whole cluster. */
+  /** The actions that the balancers would take now, from a dry run over the whole cluster. */
   plan: PlanItem[]
   rules: RuleInfo[]
 }
 
 /** Services whose rules can be set. */
 const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
-/** All records lie in one range. */
+/** The meta service has a single range, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 const VALUE_CHARS_MAX = 16_384
 
-/** What operators see and say of the balancers. */
+/** Shows the balancers and their plan, and changes their rules. */
 export class Steering {
   readonly #options: SteeringOptions
 
@@ -83,32 +83,32 @@ export class Steering {
 
   list(): BalancerList {
     const { rules, landscape, names, now } = this.#options
-    const inForce = rules()
+    const effective = rules()
     const infos = this.rules()
-    const plan = balance(landscape(), now(), inForce).map(({ balancer, range, store, action, reason }): PlanItem => {
+    const plan = balance(landscape(), now(), effective).map(({ balancer, range, store, action, reason }): PlanItem => {
       return { balancer, range, node: names.of(store), id: store, action: action.type, reason: names.inText(reason) }
     })
     const balancers = BALANCERS.map((name): BalancerInfo => {
       const source = infos.find((rule) => rule.name === `enabled.${name}`)!.source
-      return { name, enabled: isEnabled(inForce, name), source }
+      return { name, enabled: isEnabled(effective, name), source }
     })
     return { balancers, plan, rules: infos }
   }
 
-  /** All that are in force, by name. */
+  /** Returns all effective rules. */
   rules(): RuleInfo[] {
     const { replication, state, rules } = this.#options
     const built = new Map(textsFrom(rulesFromTexts(null, []), SERVICES))
     const configured = new Map(configuredTexts(replication))
     const set = new Map(textsOf(state()))
-    const inForce = textsFrom(rules(), SERVICES)
-    return inForce.map(([name, value]): RuleInfo => {
+    const effective = textsFrom(rules(), SERVICES)
+    return effective.map(([name, value]): RuleInfo => {
       const source = set.has(name) ? 'set' : configured.has(name) ? 'configuration' : 'default'
       return { name, value, source, otherwise: configured.get(name) ?? built.get(name)! }
     })
   }
 
-  /** Throws what is wrong with it: CONFIG_INVALID, or CONFLICT where somebody else changed it meanwhile. */
+  /** Sets a rule. Throws CONFIG_INVALID for an invalid name or value, and CONFLICT after a concurrent change. */
   async set(name: string, text: string): Promise<RuleInfo> {
     this.#checkName(name)
     if (text.length > VALUE_CHARS_MAX) {
@@ -127,7 +127,7 @@ export class Steering {
     return { ...shown, value, source: 'set' }
   }
 
-  /** Back to what the configuration says, or what is built in. */
+  /** Resets a rule to its configured or default value. */
   async unset(name: string): Promise<RuleInfo> {
     this.#checkName(name)
     const { replication, state, meta } = this.#options
@@ -135,9 +135,9 @@ export class Steering {
       replication,
       textsOf(state()).filter(([other]) => other !== name),
     )
-    // This node may not have heard of it yet.
-    const answer = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
-    const current = answer.type === 'setting' ? answer.setting : null
+    // Read from the leader, because this node's copy may not have the rule yet.
+    const response = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
+    const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)
     const shown = this.rules().find((rule) => rule.name === name)!
     const source = configuredTexts(replication).some(([other]) => other === name) ? 'configuration' : 'default'
@@ -146,14 +146,14 @@ export class Steering {
 
   async #write(name: string, value: Uint8Array | null, expected: number): Promise<void> {
     const change = { section: BALANCER_SECTION, name, value, expected }
-    const answer: MetaResponse = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
-    if (answer.type === 'done') return
-    throw new BrokerError('CONFLICT', `Cannot change rule "${name}": ${answer.detail}`)
+    const response: MetaResponse = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    if (response.type === 'done') return
+    throw new BrokerError('CONFLICT', `Cannot change rule "${name}": ${response.detail}`)
   }
 
   #checkName(name: string): void {
     const known = this.rules().map((rule) => rule.name)
     if (known.includes(name)) return
-    throw new BrokerError('CONFIG_INVALID', `"${name}" is no rule; there are ${known.join(', ')}`)
+    throw new BrokerError('CONFIG_INVALID', `Unknown rule "${name}"; the rules are ${known.join(', ')}`)
   }
 }

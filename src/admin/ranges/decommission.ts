@@ -23,11 +23,11 @@ export interface DepartureOptions {
   /** Calls every node and returns those that do not respond. Gossip takes seconds to declare a crashed node dead. */
   unreachable?(): Promise<readonly string[]>
   rules(): Rules
-  /** Ranges of which this store holds something. */
+  /** Returns the number of replicas on this store. */
   held(): number
-  /** It leads the cluster's own records, and so speaks for nodes that are dead. */
+  /** Whether this node leads the meta range. That leader finishes the decommission of dead nodes. */
   leadsMeta(): boolean
-  /** This node is no part of the cluster any more: it stops for ever. */
+  /** Called once this node has been removed from the cluster, to stop it permanently. */
   depart(): void
   clock: Clock
   log: Logger
@@ -37,18 +37,24 @@ export interface DepartureInfo {
   node: string
   id: HostId
   state: 'member' | 'leaving' | 'gone'
-  /** In sentences with names; null: it is gone. */
+  /** The plan, with node names in its texts. Null once the node has been removed. */
   plan: DecommissionPlan | null
 }
 
-const LOOK_MS = 1_000
-/** What is heard of ranges is late: it must say so often, one after the other, that nothing is left. */
-const LOOKS = 5
-/** From so many members on, those that gossip has forgotten make room for new ones. */
+const CHECK_MS = 1_000
+/** Range reports lag, so a node is removed only after this many consecutive checks have found it empty. */
+const EMPTY_CHECKS = 5
+/** At this member count, members that gossip has forgotten are removed to free slots for new nodes. */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
-/** Beside the day after which gossip forgets who is dead: a leader that has just begun knows little of others. */
+/**
+ * How long a member must be absent from gossip before it is removed. Gossip itself keeps dead nodes for a day. This
+ * extra wait is needed because a leader that has just started knows few other nodes.
+ */
 const FORGOTTEN_MS = 3_600_000
-/** From so many on, all that are dead do, after this time: such as a container without a disk that starts again and again. */
+/**
+ * At this member count, any member without replicas is removed once it has been dead for DEAD_MS. This handles, for
+ * example, a container without a volume that joins as a new node on every restart.
+ */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
 /** How long to wait for an election, or for the local copy of the meta range to apply a write, and how often to check. */
@@ -56,17 +62,17 @@ const WAIT_MS_MAX = 5_000
 const WAIT_POLL_MS = 100
 /** Maximum ranges that an error message lists. */
 const LISTED_MAX = 5
-/** All records lie in one range. */
+/** The meta service has a single range, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Nodes that leave for ever: asked for here, done by the balancers, and ended by the node itself when nothing is left on
- * it, or by the leader of the cluster's own records where the node is dead.
+ * Removes nodes from the cluster permanently. This class marks a node as leaving, and the balancers move its replicas
+ * away. The node then records its own removal once it is empty. If it is dead, the leader of the meta range does so.
  */
 export class Departure {
   readonly #options: DepartureOptions
-  /** Looks at which nothing was left, by host. */
-  readonly #empty = new Map<string, number>()
+  /** Per node, the number of consecutive checks that found no replicas on it. */
+  readonly #emptyChecks = new Map<string, number>()
   readonly #forgotten = new Forgotten()
   #stopTimer: (() => void) | null = null
   #stopped = false
@@ -76,9 +82,9 @@ export class Departure {
   }
 
   start(): void {
-    this.#stopTimer = this.#options.clock.after(LOOK_MS, () => {
-      this.#look()
-      this.#makeRoom()
+    this.#stopTimer = this.#options.clock.after(CHECK_MS, () => {
+      this.#checkLeavingNodes()
+      this.#pruneDeadMember()
       if (!this.#stopped) this.start()
     })
   }
@@ -88,12 +94,12 @@ export class Departure {
     this.#stopTimer?.()
   }
 
-  /** How far it is, or what it would take. */
+  /** Returns the progress of a node's decommission, or the plan for one that has not started. */
   info(nameOrId: string, unreachable: readonly string[] = []): DepartureInfo {
     const { state, names } = this.#options
     if (state().gone.has(nameOrId))
       return { node: names.of(nameOrId), id: nameOrId as HostId, state: 'gone', plan: null }
-    // Gossip forgets who is dead for long, and its replicas still name it.
+    // Look in the meta range first: gossip forgets long-dead nodes that replica sets may still name.
     const id = state().members.has(nameOrId) ? (nameOrId as HostId) : names.find(nameOrId)
     if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = state().members.get(id)?.leaving === true
@@ -105,7 +111,7 @@ export class Departure {
     }
   }
 
-  /** @param yes in spite of what will be worse */
+  /** Starts a decommission. With `yes`, it proceeds despite warnings such as reduced redundancy. */
   async begin(nameOrId: string, yes: boolean): Promise<DepartureInfo> {
     const { id } = this.info(nameOrId)
     const unreachable = (await this.#options.unreachable?.()) ?? []
@@ -125,7 +131,8 @@ export class Departure {
 
   async cancel(nameOrId: string): Promise<DepartureInfo> {
     const info = this.info(nameOrId)
-    if (info.state === 'gone') throw new BrokerError('CONFLICT', `${info.node} is gone: that cannot be taken back`)
+    if (info.state === 'gone')
+      throw new BrokerError('CONFLICT', `Cannot cancel the decommission: ${info.node} has already been removed`)
     await this.#write({ type: 'leave', host: info.id, leaving: false }, info.node)
     return { ...info, state: 'member' }
   }
@@ -148,32 +155,36 @@ export class Departure {
     }
   }
 
-  #look(): void {
+  #checkLeavingNodes(): void {
     const { state, self } = this.#options
     for (const { host, leaving } of state().members.values()) {
-      const empty = leaving && this.#speaksFor(host) && this.#plan(host).done && (host !== self || this.#isEmpty())
-      const looks = empty ? (this.#empty.get(host) ?? 0) + 1 : 0
-      this.#empty.set(host, looks)
-      if (looks >= LOOKS) {
-        this.#empty.delete(host)
-        void this.#end(host)
+      const empty =
+        leaving && this.#isResponsibleFor(host) && this.#plan(host).done && (host !== self || this.#isEmpty())
+      const checks = empty ? (this.#emptyChecks.get(host) ?? 0) + 1 : 0
+      this.#emptyChecks.set(host, checks)
+      if (checks >= EMPTY_CHECKS) {
+        this.#emptyChecks.delete(host)
+        void this.#finish(host)
       }
     }
   }
 
-  /** Nodes that are replaced and that nobody decommissions would keep new ones out at last: one at a time is written off. */
-  #makeRoom(): void {
+  /**
+   * Removes one long-dead member if the member list is filling up. Otherwise nodes that were replaced without a
+   * decommission would eventually prevent new nodes from joining.
+   */
+  #pruneDeadMember(): void {
     const { state, leadsMeta, names, log } = this.#options
     if (state().members.size < MEMBERS_MANY || !leadsMeta()) return
-    const host = this.#findGone()
+    const host = this.#findDeadMember()
     if (host === null) return
     this.#write({ type: 'leave', host, leaving: true }, names.of(host)).catch((error: unknown) => {
-      log.debug({ err: error, host }, 'A node that is gone cannot be written off yet')
+      log.debug({ err: error, host }, 'Failed to start removing a dead node: will retry')
     })
   }
 
-  /** A member that holds nothing and has been dead for long. */
-  #findGone(): HostId | null {
+  /** Finds a member that has no replicas and has been dead for a long time. */
+  #findDeadMember(): HostId | null {
     const { members } = this.#options.state()
     const { stores, ranges, gaps = [] } = this.#options.landscape()
     if (gaps.length > 0) return null
@@ -190,34 +201,40 @@ export class Departure {
     return null
   }
 
-  #speaksFor(host: HostId): boolean {
+  #isResponsibleFor(host: HostId): boolean {
     const { self, leadsMeta, landscape } = this.#options
     if (host === self) return true
     return leadsMeta() && landscape().stores.every(({ id, alive }) => id !== host || !alive)
   }
 
-  /** Whoever hears of no range knows nothing. */
+  /**
+   * Whether this store has no replicas. False while the node knows of no ranges at all, since its view is then
+   * incomplete.
+   */
   #isEmpty(): boolean {
     const { held, landscape } = this.#options
     return held() === 0 && landscape().ranges.length > 0
   }
 
-  async #end(host: HostId): Promise<void> {
+  async #finish(host: HostId): Promise<void> {
     const { names, log, self, depart } = this.#options
     try {
       await this.#write({ type: 'gone', host }, names.of(host))
     } catch (error) {
-      log.warn({ err: error, host }, 'A node that left cannot be written off yet')
+      log.warn(
+        { err: error, node: names.of(host), host },
+        'Failed to record the removal of a decommissioned node: will retry',
+      )
       return
     }
-    log.info({ host }, `Node ${names.of(host)} holds nothing any more, and is gone for ever`)
+    log.info({ node: names.of(host), host }, 'Node decommissioned: removed from the cluster permanently')
     if (host === self) depart()
   }
 
   async #write(command: MetaCommand, node: string): Promise<void> {
-    const answer = await this.#options.meta.mutate(ANY_KEY, command)
-    if (answer.type === 'done' || answer.reason === 'gone') return
-    throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${answer.detail}`)
+    const response = await this.#options.meta.mutate(ANY_KEY, command)
+    if (response.type === 'done' || response.reason === 'gone') return
+    throw new BrokerError('CONFLICT', `Cannot decommission ${node}: ${response.detail}`)
   }
 
   #plan(host: HostId, unreachable: readonly string[] = []): DecommissionPlan {

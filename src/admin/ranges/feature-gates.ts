@@ -5,29 +5,32 @@ import type { Names } from '../node-names.ts'
 
 export interface GateInfo {
   feature: string
-  /** The cluster relies on it: a program without it is refused. */
+  /** Whether the feature is enabled. Once it is, nodes whose version lacks it are rejected. */
   open: boolean
-  /** Names of the nodes whose program cannot do it. */
+  /** Names of the nodes whose version does not support the feature. */
   lacking: string[]
 }
 
 export interface GateList {
-  /** No gate opens, although all nodes could do its feature. */
+  /** If true, no gate opens even when all nodes support its feature. */
   held: boolean
   gates: GateInfo[]
 }
 
 export interface GatesOptions {
   meta: Pick<MetaRanges, 'mutate'>
-  /** As this node knows it. */
+  /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
   names: Pick<Names, 'of'>
 }
 
-/** All records lie in one range. */
+/** The meta service has a single range, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 
-/** Features that some nodes can do, and whether the cluster relies on them: that ends the way back from an upgrade. */
+/**
+ * Lists the feature gates and holds them closed. Once a gate opens, nodes cannot be rolled back to a version without
+ * its feature.
+ */
 export class Gates {
   readonly #options: GatesOptions
 
@@ -47,11 +50,11 @@ export class Gates {
     return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }
   }
 
-  /** Without the hold, gates of what all nodes can do open at once, and for ever. */
+  /** Sets or releases the hold. Without it, a gate opens permanently as soon as all nodes support its feature. */
   async hold(held: boolean): Promise<{ held: boolean }> {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }
-    const answer = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
-    if (answer.type === 'done') return { held }
-    throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the gates: ${answer.detail}`)
+    const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    if (response.type === 'done') return { held }
+    throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the gates: ${response.detail}`)
   }
 }

@@ -16,64 +16,68 @@ export interface ByHandOptions {
   names: Names
   store: Pick<Store, 'ranges' | 'split' | 'transfer' | 'change' | 'merge'>
   self: HostId
-  /** Where a cut near that key may lie; null: nowhere near. */
+  /** Returns a valid split key near the given key, or null if there is none. */
   cutNear(range: RangeDescriptor, key: Uint8Array): Uint8Array | null
-  /** Where about half of the bytes lie before; null: nowhere. */
+  /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
-  /** Whether a node is to have a copy of the range though it does not vote: by its routes it matches what is published there. */
+  /**
+   * Whether a node needs a learner of the range even without a vote, because it matches publishes against the range's
+   * routes.
+   */
   needsCopy(range: RangeDescriptor, store: HostId): boolean
   /** Calls every node and returns those that do not respond. */
   unreachable?(): Promise<readonly string[]>
   /** Whether the node is being decommissioned. */
   isLeaving?(node: HostId): boolean
-  /** Balancers leave the range alone for some seconds. */
+  /** Stops the balancers from changing the range for a few seconds. */
   hold(range: string): void
   clock: Clock
   log: Logger
 }
 
-/** What an operator wants of a range; nodes by host id. */
+/** A manual operation on a range. Nodes are identified by host id. */
 export type Act =
-  /** `key` in hexadecimal; null: in the middle. */
+  /** `key` is hexadecimal, or null to split in the middle. */
   | { type: 'split'; key: string | null }
   | { type: 'transfer'; to: HostId }
   | { type: 'move'; from: HostId; to: HostId }
   | { type: 'merge' }
 
 export interface Done {
-  /** False: it goes on by itself. */
+  /** False if the operation is still running in the background. */
   done: boolean
   message: string
 }
 
-const ASK = 'act'
+const OPERATION_REQUEST = 'act'
 const DEADLINE_MS = 60_000
-/** A move that takes longer goes on without whoever asked. */
-const MOVE_ANSWER_MS_MAX = 20_000
-const LOOK_MS = 100
-/** Entries: who lacks no more is as good as caught up. */
+/** A move that takes longer than this continues in the background, and the caller gets `done: false`. */
+const MOVE_WAIT_MS_MAX = 20_000
+const POLL_MS = 100
+/** A replica that lags by at most this many entries counts as caught up. */
 const CAUGHT_UP = 100
-/** A copy that takes longer is given up: the balancers see to what is left of it. */
+/** A move is abandoned if the new replica has not caught up in this time. The balancers then clean up the learner. */
 const COPY_MS_MAX = 3_600_000
 
-/** Does what operators ask of a range, on the store that leads it. */
+/** Runs an operator's split, transfer, move or merge on the store that leads the range. */
 export class ByHand {
   readonly #options: ByHandOptions
 
   constructor(options: ByHandOptions) {
     this.#options = options
-    options.control.handle(ASK, (question) => this.#perform(...actOf(question)))
+    options.control.handle(OPERATION_REQUEST, (request) => this.#perform(...parseOperation(request)))
   }
 
-  /** From whichever node. */
+  /** Runs the operation, forwarding it to the range's leader if that is another node. */
   async act(range: string, act: Act): Promise<Done> {
     const { gather, control, self } = this.#options
     const { range: found } = await gather.range(range)
-    if (found.leader === null) throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: nothing can be done`)
+    if (found.leader === null)
+      throw new BrokerError('NO_QUORUM', `Range "${range}" has no leader: retry once it has a quorum`)
     if (act.type === 'move') await this.#checkTarget(range, act.to)
     const leader = found.leader.id as HostId
     if (leader === self) return await this.#perform(range, act)
-    return (await control.ask(leader, { ask: ASK, range, act }, DEADLINE_MS)) as Done
+    return (await control.ask(leader, { ask: OPERATION_REQUEST, range, act }, DEADLINE_MS)) as Done
   }
 
   /** Moving a vote to a node that cannot cast it may cost the range its quorum. */
@@ -87,13 +91,13 @@ export class ByHand {
 
   async #perform(id: string, act: Act): Promise<Done> {
     const { names, store } = this.#options
-    const { descriptor } = this.#led(id)
+    const { descriptor } = this.#leaderStats(id)
     switch (act.type) {
       case 'split':
         return await this.#split(descriptor, act.key)
       case 'transfer': {
         const replica = descriptor.replicas.find(({ store: at }) => at === act.to)
-        if (replica?.role !== 'voter') throw wrong(`Node ${names.of(act.to)} holds no voter of range "${id}"`)
+        if (replica?.role !== 'voter') throw invalidArgument(`Node ${names.of(act.to)} is not a voter of range "${id}"`)
         await store.transfer(id, act.to)
         return { done: true, message: `${names.of(act.to)} leads range "${id}"` }
       }
@@ -109,27 +113,33 @@ export class ByHand {
     const { id, service, start } = descriptor
     const key = hex === null ? await middleOf(descriptor) : new Uint8Array(Buffer.from(hex, 'hex'))
     if (key === null)
-      throw wrong(`Range "${id}" has no middle: it holds too few keys, or one thing that must stay whole`)
+      throw invalidArgument(
+        `Range "${id}" cannot be split in the middle: it has too few keys, or a single item that must stay in one range`,
+      )
     if (!within(key, descriptor) || (start !== undefined && compareBytes(key, start) === 0)) {
-      throw wrong(`Key ${hexOf(key)} is not inside range "${id}": it must be behind its first key`)
+      throw invalidArgument(
+        `Key ${hexOf(key)} is not inside range "${id}": a split key must be after the range's start and before its end`,
+      )
     }
     const cut = cutNear(descriptor, key)
     if (cut === null || compareBytes(cut, key) !== 0) {
-      const near = cut === null ? '' : `; the nearest is ${hexOf(cut)}`
-      throw wrong(`Range "${id}" cannot be cut at ${hexOf(key)}, which would cut through what belongs together${near}`)
+      const near = cut === null ? '' : `; the nearest valid key is ${hexOf(cut)}`
+      throw invalidArgument(
+        `Range "${id}" cannot be split at ${hexOf(key)}, which would separate keys that belong together${near}`,
+      )
     }
     await store.split(service, key)
-    return { done: true, message: `Range "${id}" ends before ${hexOf(key)}; a new one begins there` }
+    return { done: true, message: `Split range "${id}" at ${hexOf(key)}` }
   }
 
   async #merge({ id, end }: RangeDescriptor): Promise<Done> {
     const { store, gather } = this.#options
-    if (end === undefined) throw wrong(`Range "${id}" has no right neighbour: it is the last one`)
-    const service = this.#led(id).descriptor.service
+    if (end === undefined) throw invalidArgument(`Range "${id}" has no right neighbour: it is the last one`)
+    const service = this.#leaderStats(id).descriptor.service
     const right = await this.#rightOf(service, hexOf(end), gather)
     if (right === null) throw new BrokerError('NOT_FOUND', `The right neighbour of range "${id}" is not known`)
     await store.merge(id, right)
-    return { done: true, message: `Range "${id}" has taken over range "${right}"` }
+    return { done: true, message: `Merged range "${right}" into range "${id}"` }
   }
 
   async #rightOf(service: string, start: string, gather: Gather): Promise<string | null> {
@@ -149,70 +159,69 @@ export class ByHand {
     const leaves = replicas.find((replica) => replica.store === from)
     const known = replicas.find((replica) => replica.store === to)
     const [fromName, toName] = [names.of(from), names.of(to)]
-    if (leaves === undefined) throw wrong(`Node ${fromName} holds no replica of range "${id}"`)
-    if (known?.role === 'voter') throw wrong(`Node ${toName} holds a voter of range "${id}" already`)
-    const heir = from === this.#options.self ? heirOf(this.#led(id)) : null
-    if (heir !== null) {
-      // Who leaves should not lead: else nobody would, for the time of an election.
-      await store.transfer(id, heir)
+    if (leaves === undefined) throw invalidArgument(`Node ${fromName} holds no replica of range "${id}"`)
+    if (known?.role === 'voter') throw invalidArgument(`Node ${toName} is already a voter of range "${id}"`)
+    const successor = from === this.#options.self ? successorOf(this.#leaderStats(id)) : null
+    if (successor !== null) {
+      // Transfer leadership first. Removing the leader would leave the range without one until an election ends.
+      await store.transfer(id, successor)
       return await this.act(id, { type: 'move', from, to })
     }
     this.#options.hold(id)
     if (known === undefined) await store.change(id, [{ store: to, role: 'learner' }])
     const finished = this.#finishMove(id, from, to, leaves.role)
-    const moved = { done: true, message: `The replica of range "${id}" on ${fromName} is on ${toName} now` }
+    const moved = { done: true, message: `Moved the replica of range "${id}" from ${fromName} to ${toName}` }
     let stop = () => {}
     const late = new Promise<null>((resolve) => {
-      stop = clock.after(MOVE_ANSWER_MS_MAX, () => resolve(null))
+      stop = clock.after(MOVE_WAIT_MS_MAX, () => resolve(null))
     })
-    finished.catch((error: unknown) =>
-      log.warn({ range: id, err: error }, 'A replica was not moved as an operator asked'),
-    )
+    finished.catch((error: unknown) => log.warn({ range: id, err: error }, 'Manual replica move failed'))
     const ended = await Promise.race([finished.then(() => true), late])
     stop()
     if (ended !== null) return moved
     return {
       done: false,
-      message: `${toName} is being given a copy of range "${id}"; when it has caught up, ${fromName} leaves`,
+      message: `Copying range "${id}" to ${toName}; the replica on ${fromName} will be replaced once the copy has caught up`,
     }
   }
 
-  /** The new replica catches up, then it takes the other one's place. */
+  /** Waits for the new replica to catch up, then swaps it for the old one. */
   async #finishMove(id: string, from: HostId, to: HostId, role: 'voter' | 'learner'): Promise<void> {
     const { store, hold, clock, needsCopy } = this.#options
     const untilMs = clock.monotonic() + COPY_MS_MAX
     for (;;) {
-      const { lag, lastIndex } = this.#led(id)
+      const { lag, lastIndex } = this.#leaderStats(id)
       const behind = lag[to] ?? null
-      // Who has nothing yet lacks all of a log, however short that is.
+      // An empty replica lags by the whole log, and must not count as caught up just because the log is short.
       if (behind !== null && behind <= CAUGHT_UP && behind < lastIndex) break
-      if (clock.monotonic() > untilMs) throw new BrokerError('TIMEOUT', `The copy of range "${id}" has not caught up`)
+      if (clock.monotonic() > untilMs)
+        throw new BrokerError('TIMEOUT', `The new replica of range "${id}" did not catch up in time`)
       hold(id)
-      await new Promise<void>((resolve) => void clock.after(LOOK_MS, resolve))
+      await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))
     }
     hold(id)
-    const keeps = role === 'voter' && needsCopy(this.#led(id).descriptor, from)
+    const keeps = role === 'voter' && needsCopy(this.#leaderStats(id).descriptor, from)
     await store.change(id, [
       { store: to, role },
       { store: from, role: keeps ? 'learner' : 'none' },
     ])
   }
 
-  #led(id: string): RangeStats {
+  #leaderStats(id: string): RangeStats {
     const found = this.#options.store.ranges().find(({ descriptor }) => descriptor.id === id)
     if (found?.leads === true) return found
-    throw new BrokerError('NOT_LEADER', `Range "${id}" has another leader by now: try again`)
+    throw new BrokerError('NOT_LEADER', `The leader of range "${id}" has changed: try again`)
   }
 }
 
-/** Another voter, that lacks next to nothing; null: there is none. */
-function heirOf({ descriptor, lag, leads }: RangeStats): string | null {
+/** Returns another voter that is caught up and can take over leadership, or null. */
+function successorOf({ descriptor, lag, leads }: RangeStats): string | null {
   const voters = descriptor.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
   return leads ? (voters.find((store) => (lag[store] ?? Number.POSITIVE_INFINITY) <= CAUGHT_UP) ?? null) : null
 }
 
-/** What another node asks is looked at before it is believed. */
-function actOf({ range, act }: Question): [string, Act] {
+/** Validates a range operation received from another node. */
+function parseOperation({ range, act }: Question): [string, Act] {
   const { type, key, to, from } = (act ?? {}) as Record<string, unknown>
   const isText = (value: unknown) => typeof value === 'string'
   const valid =
@@ -220,11 +229,11 @@ function actOf({ range, act }: Question): [string, Act] {
     (type === 'transfer' && isText(to)) ||
     (type === 'move' && isText(to) && isText(from)) ||
     type === 'merge'
-  if (!isText(range) || !valid) throw wrong('This version knows no such act')
+  if (!isText(range) || !valid) throw invalidArgument("This node's version does not support the range operation")
   return [range as string, act as Act]
 }
 
-function wrong(message: string): BrokerError {
+function invalidArgument(message: string): BrokerError {
   return new BrokerError('INVALID_ARGUMENT', message)
 }
 

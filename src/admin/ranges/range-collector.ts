@@ -23,10 +23,10 @@ export interface GatherOptions {
   control: Control
   members(): readonly Member[]
   names: Names
-  /** Of this store. */
+  /** Returns the statistics of this store's replicas. */
   ranges(): RangeStats[]
   heard(): HeardRange[]
-  /** All, as balancers see it. */
+  /** Returns the view of the whole cluster that the balancers use. */
   landscape(): Landscape
   rules(): Rules
   clock: Clock
@@ -38,36 +38,36 @@ export interface Explained {
   sentences: string[]
 }
 
-const ASK = 'ranges'
-/** Ranges in one answer. */
+const RANGES_REQUEST = 'ranges'
+/** Maximum ranges per page. */
 export const PAGE_MAX = 1_000
 
-/** The ranges of all nodes, asked for over the control channel. A node that does not answer is named. */
+/** Collects range state from all nodes over the admin RPC channel. Results name the nodes that did not respond. */
 export class Gather {
   readonly #options: GatherOptions
 
   constructor(options: GatherOptions) {
     this.#options = options
-    options.control.handle(ASK, (question) => pageOf(options.ranges(), queryOf(question)))
+    options.control.handle(RANGES_REQUEST, (request) => pageOf(options.ranges(), queryOf(request)))
   }
 
   async list(query: RangeQuery): Promise<RangeList> {
     const { members, names, heard } = this.#options
-    const asked = members().filter(({ state }) => state !== 'left')
+    const targets = members().filter(({ state }) => state !== 'left')
     const pages = new Map<string, ToldPage>()
-    const nodes = await Promise.all(asked.map((member) => this.#ask(member, query, pages)))
+    const nodes = await Promise.all(targets.map((member) => this.#queryNode(member, query, pages)))
     const { groups, next } = mergePages(pages, heard(), query)
     const nameOf = (store: string) => names.of(store)
     return { nodes, ranges: groups.map((group) => rangeOf(group, nameOf, (store) => pages.has(store))), next }
   }
 
-  /** Throws NOT_FOUND where nobody knows the range. */
+  /** Returns one range. Throws NOT_FOUND if no node knows it. */
   async range(id: string): Promise<{ range: RangeInfo; nodes: AskedNode[] }> {
     const { ranges, nodes } = await this.list({ service: null, id, after: '', limit: 1 })
     const range = ranges[0]
     if (range === undefined) {
       const silent = nodes.filter(({ error }) => error !== null).map(({ name }) => name)
-      const lacking = silent.length === 0 ? '' : `, as far as is known without ${silent.join(', ')}`
+      const lacking = silent.length === 0 ? '' : ` (no response from ${silent.join(', ')})`
       throw new BrokerError('NOT_FOUND', `There is no range "${id}"${lacking}`)
     }
     return { range, nodes }
@@ -81,29 +81,29 @@ export class Gather {
     return { range, nodes, sentences: sentences.map((sentence) => names.inText(sentence)) }
   }
 
-  async #ask(member: Member, query: RangeQuery, pages: Map<string, ToldPage>): Promise<AskedNode> {
+  async #queryNode(member: Member, query: RangeQuery, pages: Map<string, ToldPage>): Promise<AskedNode> {
     const { id, state, self } = member
     const name = this.#options.names.of(id)
-    const told = (error: string | null): AskedNode => ({ name, id, state, error })
-    if (state === 'dead') return told(`it is ${shownState(member)}`)
+    const outcome = (error: string | null): AskedNode => ({ name, id, state, error })
+    if (state === 'dead') return outcome(`it is ${shownState(member)}`)
     try {
-      const page = self ? pageOf(this.#options.ranges(), query) : await this.#askOther(id, query)
+      const page = self ? pageOf(this.#options.ranges(), query) : await this.#queryRemote(id, query)
       pages.set(id, page)
-      return told(null)
+      return outcome(null)
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
-      return told(this.#options.names.inText(error.message))
+      return outcome(this.#options.names.inText(error.message))
     }
   }
 
-  async #askOther(id: HostId, query: RangeQuery): Promise<ToldPage> {
-    const page = (await this.#options.control.ask(id, { ask: ASK, ...query })) as Partial<ToldPage>
-    if (!Array.isArray(page.ranges)) throw new BrokerError('UNAVAILABLE', 'Its answer is not understood')
+  async #queryRemote(id: HostId, query: RangeQuery): Promise<ToldPage> {
+    const page = (await this.#options.control.ask(id, { ask: RANGES_REQUEST, ...query })) as Partial<ToldPage>
+    if (!Array.isArray(page.ranges)) throw new BrokerError('UNAVAILABLE', 'The node sent an invalid response')
     return page as ToldPage
   }
 }
 
-/** Bounded, whatever is asked. */
+/** Parses another node's query and clamps its page size. */
 function queryOf({ service, id, after, limit }: Question): RangeQuery {
   const text = (value: unknown) => (typeof value === 'string' ? value : null)
   const most = typeof limit === 'number' && limit >= 1 ? Math.min(PAGE_MAX, Math.floor(limit)) : PAGE_MAX

@@ -1,25 +1,25 @@
 import type { Landscape } from '../../kv/balance/index.ts'
 
-/** The store of one node, as all of them tell. */
+/** A summary of one node's store, built from gossiped reports. */
 export interface StoreInfo {
   node: string
   id: string
-  /** Null: it tells none. */
+  /** Null if the node has no zone. */
   zone: string | null
   alive: boolean
   /** Set if it is not alive because its node was stopped cleanly. */
   stopped?: true
-  /** It has too little space to go on: it takes only what frees some. */
+  /** The disk is almost full, so the store accepts only writes that free space. */
   full: boolean
-  /** Gives its leaders to others, keeps its replicas. */
+  /** The node is handing over its leaderships, but keeps its replicas. */
   draining: boolean
-  /** Gives all away, and leaves for ever. */
+  /** The node is giving up all its replicas to leave the cluster permanently. */
   decommissioning: boolean
-  /** Of its disk; null: it does not tell. */
+  /** Free disk space, or null if not reported. */
   freeBytes: number | null
-  /** Of the ranges that it holds, as their leaders measure them. */
+  /** Total size of the store's ranges, as measured by their leaders. */
   sizeBytes: number
-  /** Ranges that it holds, and those of them that it leads. */
+  /** The number of replicas on the store. `leaders` counts those that lead their range. */
   replicas: number
   leaders: number
 }
@@ -28,7 +28,7 @@ export interface StoreList {
   stores: StoreInfo[]
 }
 
-/** By the names of their nodes. */
+/** Summarizes every store, sorted by node name. */
 export function storesOf(
   { stores, ranges }: Landscape,
   nameOf: (store: string) => string,

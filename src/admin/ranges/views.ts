@@ -3,21 +3,21 @@ import { type HeardRange, LAG_SMALL } from '../../kv/controller/store-reports.ts
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 
-/** Which ranges are asked for: those behind `after`, in the order of their ids. */
+/** Selects a page of ranges: those whose id sorts after `after`, in id order. */
 export interface RangeQuery {
-  /** Null: of all services. */
+  /** Null for all services. */
   service: string | null
-  /** Null: all of them. */
+  /** Null for all ranges. */
   id: string | null
   after: string
   limit: number
 }
 
-/** What a store tells of one of its replicas, over the control channel. */
+/** A store's report on one of its replicas, sent over the admin RPC channel. */
 export interface ToldReplica {
   id: string
   service: string
-  /** Hexadecimal; null: no bound. */
+  /** The boundary keys in hexadecimal. Null means unbounded. */
   start: string | null
   end: string | null
   epoch: Epoch
@@ -32,22 +32,22 @@ export interface ToldReplica {
   halted: string | null
   quiescent: boolean
   joint: boolean
-  /** Of a leader: entries that each store lacks; null: it has not been heard of late. */
+  /** On a leader, how many entries each store lags by. Null for a store that has not responded recently. */
   lag: Readonly<Record<string, number | null>>
 }
 
 export interface ToldPage {
   ranges: ToldReplica[]
-  /** There are more behind the last one. */
+  /** Whether more ranges follow this page. */
   more: boolean
 }
 
-/** A node that was asked. */
+/** A node that was queried, with the outcome. */
 export interface AskedNode {
   name: string
   id: HostId
   state: string
-  /** Why it did not answer; null: it did. */
+  /** Why the query failed, or null if the node responded. */
   error: string | null
 }
 
@@ -55,19 +55,22 @@ export interface ReplicaInfo {
   node: string
   /** Host id of the node. */
   id: string
-  /** Its number in the group. */
+  /** The replica's id in its Raft group. */
   replica: number
   kind: 'voter' | 'learner'
-  /** Null: its node did not answer, or has no state of the range yet. */
+  /** Null if the node did not respond or has not initialized the replica yet. */
   role: RangeStats['role'] | null
   commit: number | null
   applied: number | null
-  /** Entries that the leader has and this one lacks; null: not heard of late, or nobody leads. 0 for the leader. */
+  /**
+   * Entries behind the leader (0 for the leader itself). Null if there is no leader or the replica has not responded
+   * recently.
+   */
   lag: number | null
   logBytes: number | null
-  /** Why it serves nothing any more. */
+  /** Why the replica has halted, or null if it is running. */
   halted: string | null
-  /** `ok`, or what is to be known of it. */
+  /** `ok`, or a short description of the replica's problem. */
   note: string
 }
 
@@ -79,10 +82,10 @@ export interface RangeInfo {
   epoch: Epoch
   term: number
   leader: { node: string; id: string } | null
-  /** A change of the replicas is under way. */
+  /** Whether a membership change (joint consensus) is in progress. */
   joint: boolean
   sizeBytes: number | null
-  /** A second. */
+  /** Writes per second. `queryLoad` is queries per second. */
   writeLoad: number | null
   queryLoad: number | null
   replicas: ReplicaInfo[]
@@ -91,19 +94,20 @@ export interface RangeInfo {
 export interface RangeList {
   nodes: AskedNode[]
   ranges: RangeInfo[]
-  /** What `after` is for the next page; null: this is the last one. */
+  /** The `after` value for the next page, or null on the last page. */
   next: string | null
 }
 
-/** One page of what a store has. */
+/** Returns one page of a store's replicas. */
 export function pageOf(stats: readonly RangeStats[], query: RangeQuery): ToldPage {
   const found = stats.filter(({ descriptor }) => matches(descriptor, query)).sort(byId)
-  return { ranges: found.slice(0, query.limit).map(toldOf), more: found.length > query.limit }
+  return { ranges: found.slice(0, query.limit).map(toReport), more: found.length > query.limit }
 }
 
 /**
- * One page of all: up to where every node has told, so that no range is shown without a replica that is only behind its
- * node's page. `heard`: what leaders told everybody, also of ranges whose nodes do not answer.
+ * Merges the pages of all nodes. The result ends where the shortest incomplete page ends, so that no range is shown
+ * without a replica that is merely on its node's next page. `heard` holds the leaders' gossiped reports, which also
+ * cover ranges whose nodes do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ToldPage>,
@@ -122,29 +126,31 @@ export function mergePages(
     const last = ranges.at(-1)?.id
     if (more && last !== undefined && (until === null || last < until)) until = last
   }
-  for (const tiding of heard) {
-    if (matches(tiding.descriptor, query)) groupOf(tiding.descriptor.id).heard = tiding
+  for (const report of heard) {
+    if (matches(report.descriptor, query)) groupOf(report.descriptor.id).heard = report
   }
-  // A hint of a range that none of its nodes knows is old: the range has become part of another one.
-  const isThere = ({ told, heard: hint }: RangeGroup) =>
+  // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
+  const exists = ({ told, heard: hint }: RangeGroup) =>
     told.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
-  const all = [...groups.values()].filter(isThere).sort((a, b) => compare(a.id, b.id))
+  const all = [...groups.values()].filter(exists).sort((a, b) => compare(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
   const page = whole.slice(0, query.limit)
   return { groups: page, next: page.length < all.length ? page.at(-1)!.id : null }
 }
 
-/** All that is known of one range. */
+/** All reports about one range. */
 export interface RangeGroup {
   id: string
-  /** By store. */
+  /** The replicas' own reports, by store id. */
   told: Map<string, ToldReplica>
   heard: HeardRange | null
 }
 
 type Shape = Pick<ToldReplica, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
 
-/** @param answered whether that node has answered; `nameOf` its name */
+/**
+ * Combines the reports about a range. `answered` says whether a store's node responded, and `nameOf` gives its name.
+ */
 export function rangeOf(
   group: RangeGroup,
   nameOf: (store: string) => string,
@@ -177,14 +183,14 @@ export function rangeOf(
 }
 
 function noteOf(own: ToldReplica | undefined, answered: boolean, lag: number | null): string {
-  if (!answered) return 'node does not answer'
-  if (own === undefined) return 'waits for a state'
+  if (!answered) return 'node does not respond'
+  if (own === undefined) return 'waiting for a snapshot'
   if (own.leads) return 'ok'
-  if (lag === null) return 'not heard by the leader'
-  return lag <= LAG_SMALL ? 'ok' : 'catches up'
+  if (lag === null) return 'not responding to the leader'
+  return lag <= LAG_SMALL ? 'ok' : 'catching up'
 }
 
-/** What was told last of boundaries and replicas. */
+/** Returns the boundaries and replica set with the newest epoch, and the highest term reported. */
 function newest({ told, heard }: RangeGroup): Shape {
   let best: Shape | null = null
   let term = heard?.term ?? 0
@@ -205,7 +211,7 @@ function isNewer(a: Epoch, b: Epoch): boolean {
   return a.version > b.version || (a.version === b.version && a.confVersion > b.confVersion)
 }
 
-function toldOf(stats: RangeStats): ToldReplica {
+function toReport(stats: RangeStats): ToldReplica {
   const { descriptor, role, term, leads, lastIndex, commit, index, logBytes, halted, quiescent, joint, lag } = stats
   const { id, service, epoch, replicas } = descriptor
   return {

@@ -1,4 +1,7 @@
-/** Who sends how many of its connections where: pure, so that every node comes to the same from the same figures. */
+/**
+ * Plans how many connections each node moves, and where. It is pure, so all nodes derive the same plan from the same
+ * counts.
+ */
 import type { HostId } from '../../base/ids.ts'
 import type { MoveOrder } from '../../mqtt/index.ts'
 
@@ -7,18 +10,18 @@ export interface NodeLoad {
   id: HostId
   name: string
   connections: number
-  /** What MQTT 5 clients are told that should come to it; null: nothing. */
+  /** The Server Reference that redirects MQTT 5 clients to this node, or null if none is configured. */
   reference: string | null
 }
 
-/** What one node is to do; the rate is set by who asks for it. */
+/** One node's part of the plan. The caller chooses the rate. */
 export interface Move extends Omit<MoveOrder, 'perSecond'> {
   from: HostId
 }
 
 /**
- * Nodes with more than `(1 + spreadPercent / 100) * mean` connections give away what is above the mean. Those below are
- * named to clients in proportion to what they lack.
+ * Nodes with more than `(1 + spreadPercent / 100) * mean` connections move their excess over the mean. Clients are
+ * redirected to the nodes below the mean, in proportion to each node's shortfall.
  */
 export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Move[] {
   const total = nodes.reduce((sum, { connections }) => sum + connections, 0)
@@ -38,26 +41,29 @@ export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Mo
   })
 }
 
-/** Where all clients of a node should go, so that the others have as many each; null: there is no other. */
+/**
+ * Plans redirect targets for all clients of a node, so that the other nodes end up even. Returns null if there is no
+ * other node.
+ */
 export function planEmptying(nodes: readonly NodeLoad[], from: HostId): MoveOrder['to'] | null {
   const others = nodes.filter(({ id }) => id !== from)
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Each has a place: those who come meanwhile are sent on as well.
+    // Every target gets a count of at least 1, because clients that connect during the drain are redirected too.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }
 
-/** Between two looks of a node that evens itself out. */
+/** The interval between the checks of automatic rebalancing. */
 export const LOOK_MS = 15_000
-const LOOK_MS_MAX = 3_600_000
+const CHECK_MS_MAX = 3_600_000
 
 /**
- * How long to wait before the next look. Clients that know one address alone come back to where they were sent away: a
- * node whose excess does not fall by half is looked at ever more rarely.
- * @param before what it had too many at the last look, 0 = nothing
+ * Returns the delay before the next automatic check. Clients that know only one address reconnect to the node that
+ * disconnected them, so the delay doubles whenever the excess has not halved.
+ * @param before the node's excess connections at the previous check
  */
 export function nextLookMs(before: number, now: number, waitedMs: number): number {
-  return now > 0 && before > 0 && now > before / 2 ? Math.min(waitedMs * 2, LOOK_MS_MAX) : LOOK_MS
+  return now > 0 && before > 0 && now > before / 2 ? Math.min(waitedMs * 2, CHECK_MS_MAX) : LOOK_MS
 }

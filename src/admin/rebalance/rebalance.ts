@@ -13,9 +13,9 @@ export interface RebalanceOptions {
   members(): readonly Member[]
   connections(): number
   health(): Health
-  /** Null: this node serves no clients. */
+  /** Null if this node serves no MQTT clients. */
   mover: Mover | null
-  /** Of this node, from its configuration. */
+  /** This node's `mqtt.rebalance` configuration. */
   settings: RebalanceSettings
   clock: Clock
   log: Logger
@@ -28,48 +28,48 @@ export interface RebalanceSettings {
   reference: string | null
 }
 
-/** What a node tells of itself. */
-interface Told {
+/** A node's report on its connections. */
+interface LoadReport {
   connections: number
   reference: string | null
-  /** Null: it takes part. Otherwise why not. */
+  /** Why the node cannot take part in a rebalance, or null if it can. */
   unready: string | null
   moving: { left: number; moved: number }
 }
 
 export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
-  /** Null: it does not tell. */
+  /** Null if the node did not respond. */
   connections: number | null
-  /** What it is sending elsewhere. */
+  /** Progress of the node's current move. */
   moving: { left: number; moved: number }
-  /** What it would send, or is asked to send now. */
+  /** Connections that the plan moves off this node. */
   excess: number
-  /** Why it takes no part; null: it does. */
+  /** Why the node does not take part, or null if it does. */
   error: string | null
 }
 
 export interface RebalanceInfo {
   nodes: RebalanceNode[]
   spreadPercent: number
-  /** Of each node. */
+  /** Connections that each node closes per second. */
   perSecond: number
 }
 
-/** What an operator may choose; null: as configured on the node that is asked. */
+/** The parameters of a rebalance. Null selects the value configured on the node that handles the request. */
 export interface RebalanceWish {
   spreadPercent: number | null
   perSecond: number | null
 }
 
-const ASK_LOAD = 'connections'
-const ASK_MOVE = 'move-connections'
+const LOAD_REQUEST = 'connections'
+const MOVE_REQUEST = 'move-connections'
 const PERCENT_MAX = 10_000
 const PER_SECOND_MAX = 100_000
 const REFERENCES_MAX = 256
 const REFERENCE_CHARS_MAX = 256
 const NOTHING_MOVES = { left: 0, moved: 0 }
 
-/** Evens out connections between nodes, when an operator asks or by itself. Which node is asked makes no difference. */
+/** Evens out client connections between nodes, on request or automatically. Any node can coordinate it. */
 export class Rebalance {
   readonly #options: RebalanceOptions
   #stopTimer: () => void = () => {}
@@ -79,13 +79,13 @@ export class Rebalance {
 
   constructor(options: RebalanceOptions) {
     this.#options = options
-    options.control.handle(ASK_LOAD, () => this.#told())
-    options.control.handle(ASK_MOVE, (question) => this.#obey(question))
+    options.control.handle(LOAD_REQUEST, () => this.#localReport())
+    options.control.handle(MOVE_REQUEST, (request) => this.#handleMove(request))
   }
 
-  /** Looks from time to time, where the configuration says so. */
+  /** Starts the periodic check if automatic rebalancing is enabled. */
   start(): void {
-    if (this.#options.settings.automatic && this.#options.mover !== null) this.#lookLater()
+    if (this.#options.settings.automatic && this.#options.mover !== null) this.#scheduleCheck()
   }
 
   stop(): void {
@@ -93,14 +93,14 @@ export class Rebalance {
     this.#stopTimer()
   }
 
-  /** How many each has, and would send elsewhere. */
-  async info(wish: RebalanceWish): Promise<RebalanceInfo> {
-    return (await this.#look(wish)).info
+  /** Returns each node's connection count and planned excess, without moving anything. */
+  async info(parameters: RebalanceWish): Promise<RebalanceInfo> {
+    return (await this.#plan(parameters)).info
   }
 
-  /** Asks nodes with too many to send them elsewhere; returns at once. */
-  async begin(wish: RebalanceWish): Promise<RebalanceInfo> {
-    const { info, moves } = await this.#look(wish)
+  /** Orders the nodes with too many connections to move their excess. Does not wait for the moves to finish. */
+  async begin(parameters: RebalanceWish): Promise<RebalanceInfo> {
+    const { info, moves } = await this.#plan(parameters)
     await Promise.all(
       moves.map(async (move) => {
         const node = info.nodes.find(({ id }) => id === move.from)!
@@ -111,9 +111,9 @@ export class Rebalance {
     return info
   }
 
-  /** No node sends connections elsewhere any more. */
+  /** Stops the moves on all nodes. */
   async cancel(): Promise<RebalanceInfo> {
-    const { info } = await this.#look({ spreadPercent: null, perSecond: null })
+    const { info } = await this.#plan({ spreadPercent: null, perSecond: null })
     const none = { count: 0, keep: 0, to: [] }
     await Promise.all(
       info.nodes
@@ -126,15 +126,15 @@ export class Rebalance {
     return info
   }
 
-  /** Where all clients of a node could go; null: no other node takes any now. */
+  /** Returns the redirect targets for all clients of a node, or null if no other node accepts clients now. */
   async placesFor(node: HostId): Promise<MoveOrder['to'] | null> {
     return planEmptying((await this.#loads()).loads, node)
   }
 
-  async #look(wish: RebalanceWish): Promise<{ info: RebalanceInfo; moves: Move[] }> {
+  async #plan(parameters: RebalanceWish): Promise<{ info: RebalanceInfo; moves: Move[] }> {
     const { settings } = this.#options
-    const spreadPercent = bounded('spreadPercent', wish.spreadPercent ?? settings.spreadPercent, 0, PERCENT_MAX)
-    const perSecond = bounded('perSecond', wish.perSecond ?? settings.perSecond, 1, PER_SECOND_MAX)
+    const spreadPercent = bounded('spreadPercent', parameters.spreadPercent ?? settings.spreadPercent, 0, PERCENT_MAX)
+    const perSecond = bounded('perSecond', parameters.perSecond ?? settings.perSecond, 1, PER_SECOND_MAX)
     const { serving, told, loads } = await this.#loads()
     const moves = planMoves(loads, spreadPercent)
     const nodes = serving.map(({ id, name }, i): RebalanceNode => {
@@ -144,10 +144,10 @@ export class Rebalance {
     return { info: { nodes, spreadPercent, perSecond }, moves }
   }
 
-  /** What nodes with clients tell; `loads`: of those that take part. */
+  /** Queries all nodes with the `mqtt` role. `loads` covers only those that can take part. */
   async #loads() {
     const serving = this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))
-    const told = await Promise.all(serving.map((member) => this.#ask(member)))
+    const told = await Promise.all(serving.map((member) => this.#queryNode(member)))
     const loads = serving.flatMap(({ id, name }, i): NodeLoad[] => {
       const { connections, reference, unready } = told[i]!
       return connections === null || unready !== null ? [] : [{ id, name, connections, reference }]
@@ -155,81 +155,88 @@ export class Rebalance {
     return { serving, told, loads }
   }
 
-  async #ask({
+  async #queryNode({
     id,
     name,
     state,
     stopped,
     self,
-  }: Member): Promise<Told | (Omit<Told, 'connections'> & { connections: null })> {
+  }: Member): Promise<LoadReport | (Omit<LoadReport, 'connections'> & { connections: null })> {
     const silent = (unready: string) => {
       return { connections: null, reference: null, unready, moving: NOTHING_MOVES } as const
     }
-    if (self) return this.#told()
+    if (self) return this.#localReport()
     if (state === 'dead') return silent(stopped ? 'it is stopped' : 'it is dead')
     try {
-      const told = await this.#options.control.ask(id, { ask: ASK_LOAD })
-      return isTold(told) ? told : silent('its answer is not understood')
+      const told = await this.#options.control.ask(id, { ask: LOAD_REQUEST })
+      return isLoadReport(told) ? told : silent('it sent an invalid response')
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return silent(error.message.replaceAll(id, name))
     }
   }
 
-  async #order({ from, ...order }: Move, perSecond: number): Promise<{ moving: Told['moving']; error: string | null }> {
-    const question = { ask: ASK_MOVE, order: { ...order, perSecond } }
+  async #order(
+    { from, ...order }: Move,
+    perSecond: number,
+  ): Promise<{ moving: LoadReport['moving']; error: string | null }> {
+    const request = { ask: MOVE_REQUEST, order: { ...order, perSecond } }
     try {
       const self = this.#options.members().some(({ id, self }) => self && id === from)
-      const answer = self ? this.#obey(question) : await this.#options.control.ask(from, question)
-      return { moving: (answer as Pick<Told, 'moving'>).moving, error: null }
+      const response = self ? this.#handleMove(request) : await this.#options.control.ask(from, request)
+      return { moving: (response as Pick<LoadReport, 'moving'>).moving, error: null }
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return { moving: NOTHING_MOVES, error: error.message }
     }
   }
 
-  // --- this node's part
+  // --- Request handlers and automatic rebalancing on this node
 
-  #told(): Told {
+  #localReport(): LoadReport {
     const { connections, health, mover, settings } = this.#options
     const { ready, reasons } = health()
     return {
       ...{ connections: connections(), reference: settings.reference, moving: mover?.progress ?? NOTHING_MOVES },
-      unready: ready ? null : `it is not ready: ${reasons[0]?.message ?? 'it starts'}`,
+      unready: ready ? null : `it is not ready: ${reasons[0]?.message ?? 'it is starting'}`,
     }
   }
 
-  #obey({ order }: Question): Pick<Told, 'moving'> {
+  #handleMove({ order }: Question): Pick<LoadReport, 'moving'> {
     const { mover, log } = this.#options
-    const given = orderOf(order)
-    if (mover === null) throw new BrokerError('INVALID_ARGUMENT', 'Cannot send connections elsewhere: there are none')
+    const given = parseOrder(order)
+    if (mover === null)
+      throw new BrokerError('INVALID_ARGUMENT', 'Cannot move connections: this node serves no MQTT clients')
     if (given.count === 0) mover.stop()
     else {
       mover.begin(given)
-      log.info({ count: given.count, perSecond: given.perSecond }, 'Sends connections to nodes that have fewer')
+      log.info(
+        { count: given.count, perSecond: given.perSecond },
+        'Rebalancing: moving connections to less loaded nodes',
+      )
     }
     return { moving: mover.progress }
   }
 
-  #lookLater(): void {
-    this.#stopTimer = this.#options.clock.after(this.#waitMs, () => void this.#evenOut())
+  #scheduleCheck(): void {
+    this.#stopTimer = this.#options.clock.after(this.#waitMs, () => void this.#autoRebalance())
   }
 
-  /** What this node has too many, and nothing else. */
-  async #evenOut(): Promise<void> {
+  /** Runs one automatic check, which moves only this node's own excess. */
+  async #autoRebalance(): Promise<void> {
     const { mover, log, settings } = this.#options
     try {
       if (mover!.progress.left > 0) return
-      const { moves } = await this.#look({ spreadPercent: null, perSecond: null })
+      const { moves } = await this.#plan({ spreadPercent: null, perSecond: null })
       const self = this.#options.members().find(({ self }) => self)!.id
       const own = moves.find(({ from }) => from === self)
       this.#waitMs = nextLookMs(this.#excess, own?.count ?? 0, this.#waitMs)
       this.#excess = own?.count ?? 0
       if (own !== undefined) await this.#order(own, settings.perSecond)
     } catch (error) {
-      log.warn({ err: error }, 'Connections cannot be compared with those of other nodes now')
+      log.warn({ err: error }, 'Automatic rebalance check failed')
     } finally {
-      if (!this.#stopped) this.#lookLater()
+      if (!this.#stopped) this.#scheduleCheck()
     }
   }
 }
@@ -239,9 +246,9 @@ function bounded(name: string, value: number, min: number, max: number): number 
   throw new BrokerError('INVALID_ARGUMENT', `"${name}" is ${value} and must be an integer from ${min} to ${max}`)
 }
 
-/** What comes from another node is looked at like anything from the wire. */
-function isTold(answer: object): answer is Told {
-  const { connections, reference, unready, moving } = answer as Partial<Told>
+/** Validates a report received from another node. */
+function isLoadReport(response: object): response is LoadReport {
+  const { connections, reference, unready, moving } = response as Partial<LoadReport>
   return (
     isCount(connections) &&
     (reference === null || isReference(reference)) &&
@@ -251,12 +258,12 @@ function isTold(answer: object): answer is Told {
   )
 }
 
-function orderOf(value: unknown): MoveOrder {
+function parseOrder(value: unknown): MoveOrder {
   const { count, keep, perSecond, to } = (value ?? {}) as Partial<MoveOrder>
   const known = isCount(count) && isCount(keep) && isCount(perSecond) && perSecond > 0 && perSecond <= PER_SECOND_MAX
   const places = Array.isArray(to) && to.length <= REFERENCES_MAX ? (to as MoveOrder['to']) : null
   if (!known || places === null || !places.every((place) => isReference(place?.reference) && isCount(place.count))) {
-    throw new BrokerError('INVALID_ARGUMENT', 'Cannot send connections elsewhere: the order is not understood')
+    throw new BrokerError('INVALID_ARGUMENT', 'Cannot move connections: invalid request')
   }
   return { count, keep, perSecond, to: places.map(({ reference, count }) => ({ reference, count })) }
 }

@@ -2,34 +2,38 @@ import type { StoredSession, StoredSubscriptions, SubscribeWish } from '../../mq
 import type { Control } from '../../rpc/admin-rpc.ts'
 import type { Everywhere } from '../../rpc/broadcast.ts'
 
-const ASK = 'stored-subscribe'
-/** It waits for ranges. */
-const ASK_MS_MAX = 12_000
+const SUBSCRIBE_REQUEST = 'stored-subscribe'
+/** Timeout of a forwarded subscribe, which has to wait for range writes. */
+const TIMEOUT_MS = 12_000
 
-/** Changes the subscriptions of sessions whose clients are away. */
+/** Changes the subscriptions of offline sessions. */
 export type AwaySubscriptions = Pick<StoredSubscriptions, 'subscribe' | 'unsubscribe'>
 
 /**
- * Only nodes with clients hear what tenants have elsewhere, and can hold them to their quotas: any other has one of those
- * subscribe, where there is one.
- * @param withClients the nodes that have
+ * Forwards subscribes for offline sessions to a node with the `mqtt` role, unless this node has it or no such node is
+ * alive. Only those nodes receive cluster-wide usage reports and can enforce tenant quotas.
+ * @param withClients broadcasts to the nodes with the `mqtt` role
  */
 export function awaySubscriptions(
-  here: AwaySubscriptions,
+  local: AwaySubscriptions,
   control: Control,
   withClients: Everywhere,
 ): AwaySubscriptions {
-  control.handle(ASK, async ({ head, wish }) => {
-    return { reasonCode: await here.subscribe(head as StoredSession, wish as SubscribeWish) }
+  control.handle(SUBSCRIBE_REQUEST, async ({ head, wish }) => {
+    return { reasonCode: await local.subscribe(head as StoredSession, wish as SubscribeWish) }
   })
   return {
-    unsubscribe: (head, filter) => here.unsubscribe(head, filter),
+    unsubscribe: (head, filter) => local.unsubscribe(head, filter),
     subscribe: async (head, wish) => {
       const nodes = withClients.alive()
-      if (nodes.length === 0 || nodes.includes(withClients.self)) return await here.subscribe(head, wish)
+      if (nodes.length === 0 || nodes.includes(withClients.self)) return await local.subscribe(head, wish)
       const { tenant, inbox, incarnation } = head
-      const answer = await control.ask(nodes[0]!, { ask: ASK, head: { tenant, inbox, incarnation }, wish }, ASK_MS_MAX)
-      return (answer as { reasonCode: number }).reasonCode
+      const response = await control.ask(
+        nodes[0]!,
+        { ask: SUBSCRIBE_REQUEST, head: { tenant, inbox, incarnation }, wish },
+        TIMEOUT_MS,
+      )
+      return (response as { reasonCode: number }).reasonCode
     },
   }
 }

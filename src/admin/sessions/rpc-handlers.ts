@@ -12,10 +12,10 @@ import type {
 } from '../../mqtt/index.ts'
 import type { Control, Question } from '../../rpc/admin-rpc.ts'
 
-/** Sessions, or subscriptions, in one answer. */
+/** Maximum sessions or subscriptions per page. */
 export const PAGE_MAX = 1_000
 
-/** What nodes ask each other of the clients that are connected to them. */
+/** Requests between nodes about their connected clients. */
 export type SessionQuestion =
   | { ask: 'tenants'; after: string; limit: number }
   | { ask: 'sessions'; tenant: TenantId; after: string; prefix: string; limit: number }
@@ -26,7 +26,7 @@ export type SessionQuestion =
   | { ask: 'subscribers'; tenant: TenantId; filters: string[]; limit: number }
   | { ask: 'session-unsubscribe'; tenant: TenantId; client: string; filter: string }
 
-/** Null: that client is not connected there. */
+/** The response to each request. A null value means that the client is not connected to that node. */
 export interface SessionAnswers {
   tenants: TenantPage
   sessions: OpenPage
@@ -34,7 +34,7 @@ export interface SessionAnswers {
   'session-end': { ended: boolean }
   'session-filters': { page: FilterPage | null }
   'session-subscribe': { reasonCode: number | null }
-  /** By filter, in the order of the question. */
+  /** One entry per filter, in request order. */
   subscribers: { subscribers: { total: number; clients: string[] }[] }
   'session-unsubscribe': { existed: boolean | null }
 }
@@ -44,15 +44,16 @@ export interface FilterPage {
   next: string | null
 }
 
-/** Answers for this node. @param sessions null: it serves no clients */
+/** Registers this node's handlers for session requests. `sessions` is null if the node serves no MQTT clients. */
 export function answerForSessions(control: Control, sessions: OpenSessions | null): void {
   const on = <Ask extends SessionQuestion['ask']>(
     ask: Ask,
-    answer: (question: Extract<SessionQuestion, { ask: Ask }>, sessions: OpenSessions) => Reply<SessionAnswers[Ask]>,
+    handler: (question: Extract<SessionQuestion, { ask: Ask }>, sessions: OpenSessions) => Reply<SessionAnswers[Ask]>,
   ) => {
     control.handle(ask, (question) => {
-      if (sessions === null) throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell of clients: this node serves none')
-      return answer(checked(question) as Extract<SessionQuestion, { ask: Ask }>, sessions)
+      if (sessions === null)
+        throw new BrokerError('INVALID_ARGUMENT', 'Cannot query sessions: this node serves no MQTT clients')
+      return handler(validated(question) as Extract<SessionQuestion, { ask: Ask }>, sessions)
     })
   }
   on('tenants', (page, open) => open.tenants(page))
@@ -78,19 +79,19 @@ export function answerForSessions(control: Control, sessions: OpenSessions | nul
 
 type Reply<Answer> = Answer | Promise<Answer>
 
-/** In the order of their filters. */
+/** Returns one page of subscriptions, sorted by filter. */
 export function pageOfFilters(subscriptions: readonly Subscribed[], after: string, limit: number): FilterPage {
-  const behind = subscriptions.filter(({ filter }) => compareTexts(filter, after) > 0)
-  behind.sort((a, b) => compareTexts(a.filter, b.filter))
-  const page = behind.slice(0, limit).map(({ filter, options }) => ({ filter, options }))
-  return { subscriptions: page, next: behind.length > limit ? page.at(-1)!.filter : null }
+  const remaining = subscriptions.filter(({ filter }) => compareTexts(filter, after) > 0)
+  remaining.sort((a, b) => compareTexts(a.filter, b.filter))
+  const page = remaining.slice(0, limit).map(({ filter, options }) => ({ filter, options }))
+  return { subscriptions: page, next: remaining.length > limit ? page.at(-1)!.filter : null }
 }
 
-/** What comes from another node is looked at like anything from the wire, as far as it could do harm. */
-function checked(question: Question): Question {
+/** Validates the fields of another node's request that could cause harm: the strings and the page size. */
+function validated(question: Question): Question {
   const { tenant = '', client = '', after = '', prefix = '', filter = '', limit = 1 } = question
   const texts = [tenant, client, after, prefix, filter].every((text) => typeof text === 'string')
-  const few = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX
-  if (texts && few) return question
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot answer "${question.ask}": the question is not understood`)
+  const validLimit = Number.isInteger(limit) && (limit as number) >= 1 && (limit as number) <= PAGE_MAX
+  if (texts && validLimit) return question
+  throw new BrokerError('INVALID_ARGUMENT', `Invalid "${question.ask}" request from another node`)
 }

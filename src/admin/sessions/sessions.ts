@@ -19,9 +19,9 @@ export interface SessionQuery {
   after: string
   prefix: string
   limit: number
-  /** Null: both. */
+  /** Null for both states. */
   state: 'online' | 'offline' | null
-  /** Name or id; null: of all. */
+  /** Node name or id, or null for all nodes. */
   node: string | null
 }
 
@@ -32,28 +32,28 @@ interface OfClient {
 
 export interface SessionEnd {
   client: string
-  /** A connection was ended. */
+  /** Whether a connection was closed. */
   disconnected: boolean
-  /** A stored session is gone, with its queue and subscriptions. */
+  /** Whether a persistent session was deleted, with its queue and subscriptions. */
   removed: boolean
 }
 
 export interface Expired {
-  /** Sessions that were ended. */
+  /** The number of sessions deleted. */
   expired: number
-  /** What `after` is to go on with; null: all were looked at. */
+  /** The `after` value for the next call, or null once all sessions have been checked. */
   next: string | null
 }
 
-/** Sessions that one call ends, so that it is answered in time. */
+/** Maximum sessions that one call checks, so that it responds in time. */
 const EXPIRE_MAX = 2_000
-/** Ended at a time. */
+/** Sessions checked and deleted concurrently. */
 const EXPIRE_SLICE = 200
-/** What a node does for a client waits for ranges, and for nodes that hang. */
+/** Timeout of an operation on a client's node, which may have to wait for ranges and unresponsive nodes. */
 const WORK_MS_MAX = 12_000
 const HEAD_MS = 1_000
 
-/** The sessions of all clients of the cluster, whichever node is asked. */
+/** Lists, disconnects and expires sessions across the whole cluster, from any node. */
 export class Sessions {
   readonly #options: SessionsOptions
 
@@ -64,7 +64,7 @@ export class Sessions {
   async list(tenant: TenantId, query: SessionQuery): Promise<SessionList> {
     const { names, inbox } = this.#options
     const { state, node, after, prefix, limit } = query
-    // Who is asked for by node is connected.
+    // Filtering by node implies online sessions.
     const connected = state === 'online' || node !== null
     const detached = state === 'offline'
     const page = { ...(after === '' ? {} : { after: after as InboxId }), prefix, limit, detached }
@@ -77,7 +77,7 @@ export class Sessions {
     return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id), this.#options.clock)), next, silent }
   }
 
-  /** Throws NOT_FOUND where nobody knows the client. */
+  /** Returns one session. Throws NOT_FOUND if the client is not connected and has no persistent session. */
   async one(tenant: TenantId, client: string): Promise<SessionInfo> {
     const { names, inbox } = this.#options
     const { answers, silent } = await this.ask({ ask: 'session', tenant, client })
@@ -89,7 +89,7 @@ export class Sessions {
     return sessionOf(known, (id) => names.of(id), this.#options.clock)
   }
 
-  /** Ends the connection; with `remove` the stored session too. */
+  /** Disconnects a client. With `remove`, also deletes its persistent session. */
   async end(
     tenant: TenantId,
     client: string,
@@ -101,15 +101,17 @@ export class Sessions {
     const removed = remove && (await inbox.remove(keyOf(tenant, client)))
     if (disconnected || removed) return { client, disconnected, removed }
     if (remove || (await inbox.head(keyOf(tenant, client))) === null) throw unknown(client, silent)
-    const message = `Client "${client}" is not connected${without(silent)}; its session is stored: "remove" ends that`
+    const message = `Client "${client}" is not connected${without(silent)}; use "remove" to delete its persistent session`
     throw new BrokerError('CONFLICT', message)
   }
 
-  /** Ends stored sessions that nobody has had for so long. Call it again with `next` until that is null. */
-  async expire(tenant: TenantId, asked: { idleSeconds: number; after: string }): Promise<Expired> {
+  /**
+   * Deletes persistent sessions that have been offline for `idleSeconds`. Call it again with `next` until that is null.
+   */
+  async expire(tenant: TenantId, parameters: { idleSeconds: number; after: string }): Promise<Expired> {
     const { inbox, clock } = this.#options
-    const sinceMs = clock.now() - asked.idleSeconds * 1_000
-    let after: string | null = asked.after
+    const sinceMs = clock.now() - parameters.idleSeconds * 1_000
+    let after: string | null = parameters.after
     let expired = 0
     for (let done = 0; after !== null && done < EXPIRE_MAX; done += EXPIRE_SLICE) {
       const page = { ...(after === '' ? {} : { after: after as InboxId }), limit: EXPIRE_SLICE, detached: true }
@@ -122,27 +124,29 @@ export class Sessions {
     return { expired, next: after }
   }
 
-  /** Puts a question to all nodes with clients. */
+  /** Sends a request to all nodes with the `mqtt` role. */
   ask<Ask extends SessionQuestion['ask']>(
-    question: Extract<SessionQuestion, { ask: Ask }>,
+    request: Extract<SessionQuestion, { ask: Ask }>,
     options?: AskOptions,
   ): Promise<Answers<SessionAnswers[Ask]>> {
-    return this.#options.everywhere.ask<SessionAnswers[Ask]>(question, options)
+    return this.#options.everywhere.ask<SessionAnswers[Ask]>(request, options)
   }
 
-  /** Puts a question to the node that a client is connected to. `answer` null: it is connected to none that answers. */
+  /**
+   * Sends a request to the node that a client is connected to. `answer` is null if no responding node has the client.
+   */
   async askItsNode<Ask extends SessionQuestion['ask']>(
-    question: Extract<SessionQuestion, { ask: Ask }> & OfClient,
+    request: Extract<SessionQuestion, { ask: Ask }> & OfClient,
   ): Promise<{ answer: SessionAnswers[Ask] | null; silent: SilentNode[] }> {
-    const { tenant, client } = question
+    const { tenant, client } = request
     const { answers: all, silent } = await this.ask({ ask: 'session', tenant, client })
     const since = ({ answer }: (typeof all)[number]) => answer.session?.connectedAtMs ?? 0
     const [found] = all.filter(({ answer }) => answer.session !== null).sort((a, b) => since(b) - since(a))
     if (found === undefined) return { answer: null, silent }
     const { id, name } = found.node
-    const { answers, silent: failed } = await this.ask<Ask>(question, { only: id, deadlineMs: WORK_MS_MAX })
+    const { answers, silent: failed } = await this.ask<Ask>(request, { only: id, deadlineMs: WORK_MS_MAX })
     if (failed.length === 0) return { answer: answers[0]?.answer ?? null, silent }
-    const text = `Client "${client}" is connected to node ${name}, which may do it later, or not: ${failed[0]!.error}`
+    const text = `The request to node ${name}, where client "${client}" is connected, failed and may still take effect: ${failed[0]!.error}`
     throw new BrokerError('UNAVAILABLE', text)
   }
 
@@ -155,7 +159,10 @@ export class Sessions {
     return { open: answers.map((each) => ({ node: each.node.name, page: each.answer })), silent }
   }
 
-  /** Queues of sessions that were told by their nodes. Without a quorum they are not to be known, and the rest is. */
+  /**
+   * Adds the inbox state of connected persistent sessions. If a range has no quorum, only the queue sizes remain
+   * unknown.
+   */
   async #addHeads(tenant: TenantId, known: readonly Known[]): Promise<void> {
     const stored = known.filter(({ open }) => open!.persistent)
     await Promise.all(
@@ -174,7 +181,7 @@ export function unknown(client: string, silent: readonly SilentNode[]): BrokerEr
   return new BrokerError('NOT_FOUND', `There is no session of client "${client}"${without(silent)}`)
 }
 
-/** For a sentence that says that there is no such thing. */
+/** Returns a suffix for a "not found" message that names the nodes that did not respond. */
 export function without(silent: readonly SilentNode[]): string {
-  return silent.length === 0 ? '' : `, as far as is known without ${silent.map(({ node }) => node).join(', ')}`
+  return silent.length === 0 ? '' : ` (no response from ${silent.map(({ node }) => node).join(', ')})`
 }

@@ -10,12 +10,12 @@ import { pageOfFilters } from './rpc-handlers.ts'
 import { keyOf, type Sessions, unknown } from './sessions.ts'
 
 export interface SubscriptionInfo {
-  /** With `$share/...` where it is shared. */
+  /** Includes the `$share/...` prefix of a shared subscription. */
   filter: string
   qos: number
   noLocal: boolean
   retainAsPublished: boolean
-  /** 0 = none. */
+  /** 0 means none. */
   subscriptionId: number
 }
 
@@ -31,11 +31,11 @@ export interface SubscriptionsOptions {
   clock: Clock
 }
 
-/** A client that comes or goes is between its node and its inbox for a moment. */
+/** Retries cover the moment during a connect or disconnect when the inbox shows a connection that no node reports. */
 const ATTEMPTS = 5
-const AGAIN_MS = 100
+const RETRY_MS = 100
 
-/** Of SUBACK: others are faults of what was asked for. */
+/** Maps SUBACK reason codes to error codes. All others become INVALID_ARGUMENT. */
 const CODES: Readonly<Record<number, ErrorCode>> = {
   128: 'UNAVAILABLE',
   131: 'UNAVAILABLE',
@@ -47,7 +47,10 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
   151: 'QUOTA_EXCEEDED',
 }
 
-/** The subscriptions of a client, from outside: at its connection while it has one, else in its stored session. */
+/**
+ * Manages a client's subscriptions for an operator: through its connection if it is online, otherwise in its persistent
+ * session.
+ */
 export class SessionSubscriptions {
   readonly #options: SubscriptionsOptions
 
@@ -57,7 +60,7 @@ export class SessionSubscriptions {
 
   async list(tenant: TenantId, client: string, page: { after: string; limit: number }): Promise<SubscriptionList> {
     const { sessions, inbox } = this.#options
-    const found = await this.#either(
+    const found = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
         const { answer, silent } = await sessions.askItsNode({ ask: 'session-filters', tenant, client, ...page })
@@ -68,10 +71,10 @@ export class SessionSubscriptions {
     return { subscriptions: found.subscriptions.map(infoOf), next: found.next }
   }
 
-  /** As if the client had sent a SUBSCRIBE; resolves with the subscription as it was granted. */
+  /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
   async add(tenant: TenantId, client: string, wish: SubscribeWish): Promise<SubscriptionInfo> {
     const { sessions, stored } = this.#options
-    const reasonCode = await this.#either(
+    const reasonCode = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
         const { answer, silent } = await sessions.askItsNode({ ask: 'session-subscribe', tenant, client, wish })
@@ -89,7 +92,7 @@ export class SessionSubscriptions {
 
   async remove(tenant: TenantId, client: string, filter: string): Promise<{ filter: string }> {
     const { sessions, stored } = this.#options
-    const existed = await this.#either(
+    const existed = await this.#onlineOrOffline(
       ...[tenant, client],
       async () => {
         const { answer, silent } = await sessions.askItsNode({ ask: 'session-unsubscribe', tenant, client, filter })
@@ -102,10 +105,10 @@ export class SessionSubscriptions {
   }
 
   /**
-   * Where the client is connected, its node does it; else it is done to what is stored.
-   * @param online null: no node that answered has the client
+   * Runs an operation on the client's node if the client is connected, otherwise on its persistent session.
+   * @param online its `result` is null if no responding node has the client
    */
-  async #either<Result>(
+  async #onlineOrOffline<Result>(
     tenant: TenantId,
     client: string,
     online: () => Promise<{ result: Result | null; silent: SilentNode[] }>,
@@ -120,13 +123,13 @@ export class SessionSubscriptions {
       try {
         if (head.connection === null) return await offline(head)
       } catch (error) {
-        // It has come back.
+        // CONFLICT means that the client has reconnected, so retry on its node.
         if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
       }
       if (left === 0 || silent.length > 0) {
-        throw new BrokerError('UNAVAILABLE', `Client "${client}" is connected to a node that does not answer now`)
+        throw new BrokerError('UNAVAILABLE', `Client "${client}" is connected to a node that does not respond`)
       }
-      await new Promise<void>((resolve) => clock.after(AGAIN_MS, resolve))
+      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
     }
   }
 }

@@ -13,7 +13,7 @@ const ASK = 'tenants-stored'
 
 export interface TenantListerOptions {
   control: Pick<Control, 'handle'>
-  /** All nodes: any may lead ranges. */
+  /** Broadcasts to all nodes, since any of them may lead ranges. */
   everywhere: Everywhere
   sessions: Pick<Sessions, 'ask'>
   services: {
@@ -27,16 +27,16 @@ interface Page {
   limit: number
 }
 
-/** The tenants that the cluster knows of: by a client, by what is stored, or by settings of their own. */
+/** Lists the tenants that have a connected client, stored data or their own settings. */
 export class TenantLister {
   readonly #options: TenantListerOptions
 
   constructor(options: TenantListerOptions) {
     this.#options = options
     options.control.handle(ASK, ({ after, limit }) => {
-      const few = typeof limit === 'number' && Number.isInteger(limit) && limit >= 1 && limit <= PAGE_MAX
-      if (few && typeof after === 'string') return this.#here({ after, limit })
-      throw new BrokerError('INVALID_ARGUMENT', `Cannot answer "${ASK}": the question is not understood`)
+      const validLimit = typeof limit === 'number' && Number.isInteger(limit) && limit >= 1 && limit <= PAGE_MAX
+      if (validLimit && typeof after === 'string') return this.#localTenants({ after, limit })
+      throw new BrokerError('INVALID_ARGUMENT', `Invalid "${ASK}" request from another node`)
     })
   }
 
@@ -51,8 +51,8 @@ export class TenantLister {
     return { ...mergeTenants(pages, page.limit), silent: [...silent.values()] }
   }
 
-  /** In ranges that this node leads, and in its settings: configurations of nodes may differ. */
-  #here({ after, limit }: Page): TenantParts {
+  /** Lists the tenants in the ranges that this node leads and in its own settings, which may differ between nodes. */
+  #localTenants({ after, limit }: Page): TenantParts {
     const { sessions, retained } = this.#options.services.storedByTenant()
     const configured = this.#options.settings.named()
     const first = new FirstTexts(limit)

@@ -7,40 +7,40 @@ import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
 type OnNode<Item> = Item & { node: string }
 
 export interface Top {
-  /** How long was looked, in seconds: all figures are for one of them, but what waits. */
+  /** The sampling time. All values are per second, except queue sizes. */
   seconds: number
   clients: OnNode<BusyClient>[]
   slow: OnNode<BusyClient>[]
-  /** Over all nodes. */
+  /** Summed over all nodes. */
   tenants: BusyTenant[]
   silent: SilentNode[]
 }
 
-const LOOK_MS = 1_000
+const SAMPLE_MS = 1_000
 
-/** Who keeps the cluster busy now: each node looks at its own, all at the same time. */
+/** Finds the busiest and slowest clients. All nodes sample their own clients at the same time. */
 export class TopClients {
   readonly #everywhere: Everywhere
 
-  /** @param sessions null: this node serves no clients */
+  /** @param sessions null if this node serves no MQTT clients */
   constructor(control: Control, everywhere: Everywhere, sessions: OpenSessions | null) {
     this.#everywhere = everywhere
     control.handle('busiest', async ({ tenant, limit }) => {
-      const query = { tenant: tenant as TenantId | null, limit: Number(limit), ms: LOOK_MS }
+      const query = { tenant: tenant as TenantId | null, limit: Number(limit), ms: SAMPLE_MS }
       return (await sessions?.busiest(query)) ?? { clients: [], slow: [], tenants: [] }
     })
   }
 
-  /** Takes a second. @param tenant null: all */
+  /** Samples the clients of one tenant, or of all if `tenant` is null. Takes one second. */
   async look(tenant: TenantId | null, limit: number): Promise<Top> {
-    const question = { ask: 'busiest', tenant, limit }
-    const { answers, silent } = await this.#everywhere.ask<Busy>(question, { deadlineMs: LOOK_MS + 2_000 })
+    const request = { ask: 'busiest', tenant, limit }
+    const { answers, silent } = await this.#everywhere.ask<Busy>(request, { deadlineMs: SAMPLE_MS + 2_000 })
     const all = (pick: (busy: Busy) => BusyClient[]) =>
       answers.flatMap(({ node, answer }) => pick(answer).map((client) => ({ node: node.name, ...client })))
     const tenants = new Map<string, BusyTenant>()
     for (const { answer } of answers) for (const each of answer.tenants) addTo(tenants, each)
     return {
-      seconds: LOOK_MS / 1_000,
+      seconds: SAMPLE_MS / 1_000,
       clients: most(
         all(({ clients }) => clients),
         limit,

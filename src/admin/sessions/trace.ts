@@ -2,59 +2,59 @@ import type { TenantId } from '../../base/ids.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
 
-/** Whom or what to follow: what is given must all hold. */
+/** Selects the events to trace. An event must match every field that is not null. */
 export interface TraceWish {
   client: string | null
-  /** A topic filter: events of topics that match it. */
+  /** A topic filter that the event's topic must match. */
   topic: string | null
-  /** Events of clients that are, or were since it began, connected from there. */
+  /** Selects clients that have been connected from this address at any time since the trace began. */
   address: string | null
 }
 
 export interface TracedEvent extends Omit<BrokerEvent, 'tenant'> {
-  /** Rises by one with each event of a node; begins anew, and higher, where a node does. */
+  /** Increases by one per event on a node. It starts from the current time, so it also increases across a restart. */
   sequence: number
 }
 
 const EVENTS_MAX = 5_000
 const BYTES_MAX = 2 * 1024 * 1024
-/** Clients of an address that are followed. */
+/** Maximum clients that an address trace follows. */
 export const CLIENTS_MAX = 1_000
-/** What an event takes beside its texts. */
+/** Estimated memory per event, excluding its strings. */
 const EVENT_BYTES = 200
 
-/** What one node hears of whom a trace follows: the last events, in bounded memory. */
+/** One node's part of a trace: a bounded buffer of the most recent matching events. */
 export class Trace implements EventPlugin {
   readonly name = 'trace'
   readonly types = null
   readonly #tenant: TenantId
-  readonly #wish: TraceWish
+  readonly #filter: TraceWish
   readonly #clients: Set<string>
   #events: TracedEvent[] = []
   #bytes = 0
   readonly #beganMs: number
   #sequence: number
 
-  /** @param clients that are connected from the address */
-  constructor(tenant: TenantId, wish: TraceWish, { beganMs = 0, clients = [] as readonly string[] } = {}) {
+  /** @param clients the clients already connected from the traced address */
+  constructor(tenant: TenantId, filter: TraceWish, { beganMs = 0, clients = [] as readonly string[] } = {}) {
     this.#beganMs = beganMs
     this.#sequence = beganMs
     this.#tenant = tenant
-    this.#wish = wish
+    this.#filter = filter
     this.#clients = new Set(clients)
   }
 
   report({ tenant, ...event }: BrokerEvent): void {
-    if (tenant !== this.#tenant || !this.#isFollowed(event)) return
+    if (tenant !== this.#tenant || !this.#matches(event)) return
     this.#events.push({ sequence: ++this.#sequence, ...event })
     this.#bytes += bytesOf(event)
-    // By halves: a shift for each would cost more than the event.
+    // Drop the older half at once, because shifting the array for every event would cost more than recording it.
     if (this.#events.length <= EVENTS_MAX && this.#bytes <= BYTES_MAX) return
     this.#events = this.#events.slice(Math.ceil(this.#events.length / 2))
     this.#bytes = this.#events.reduce((sum, each) => sum + bytesOf(each), 0)
   }
 
-  /** `lost`: events behind `after` that gave way before anybody read them. */
+  /** Returns the events after sequence number `after`. `lost` counts those that were evicted before they were read. */
   read(after: number, limit: number): { events: TracedEvent[]; lost: number } {
     const first = this.#events.find(({ sequence }) => sequence > after)
     if (first === undefined) return { events: [], lost: 0 }
@@ -62,8 +62,8 @@ export class Trace implements EventPlugin {
     return { events: this.#events.slice(from, from + limit), lost: first.sequence - Math.max(after, this.#beganMs) - 1 }
   }
 
-  #isFollowed({ clientId, detail }: Omit<BrokerEvent, 'tenant'>): boolean {
-    const { client, topic, address } = this.#wish
+  #matches({ clientId, detail }: Omit<BrokerEvent, 'tenant'>): boolean {
+    const { client, topic, address } = this.#filter
     if (client !== null && clientId !== client) return false
     if (address !== null) {
       if (detail.address === address && this.#clients.size < CLIENTS_MAX) this.#clients.add(clientId)

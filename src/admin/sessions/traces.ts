@@ -13,7 +13,7 @@ import { CLIENTS_MAX, Trace, type TracedEvent, type TraceWish } from './trace.ts
 export interface TracesOptions {
   control: Control
   everywhere: Everywhere
-  /** Null: this node serves no clients. */
+  /** Null if this node serves no MQTT clients. */
   sessions: OpenSessions | null
   events: EventBus
   clock: Clock
@@ -22,12 +22,12 @@ export interface TracesOptions {
 
 export interface TraceInfo extends TraceWish {
   id: string
-  /** ISO 8601: nothing is heard from then on. */
+  /** When the trace stops recording, in ISO 8601. */
   until: string
 }
 
 export interface TraceList {
-  /** Those that end first come first. */
+  /** Sorted by end time. */
   traces: TraceInfo[]
   silent: SilentNode[]
 }
@@ -40,9 +40,11 @@ export interface ShownEvent extends Omit<TracedEvent, 'timeMs' | 'sequence'> {
 
 export interface TracePage extends TraceInfo {
   events: ShownEvent[]
-  /** Events that gave way before they were read. */
+  /** Events that were evicted before they were read. */
   lost: number
-  /** What `after` is for what comes later; null: the trace is over, and all was told that nodes answer with. */
+  /**
+   * The `after` value for the next read. Null once the trace has ended and the responding nodes have no more events.
+   */
   next: string | null
   /** Nodes whose events are missing. */
   silent: SilentNode[]
@@ -50,7 +52,7 @@ export interface TracePage extends TraceInfo {
 
 export interface TraceEnd {
   id: string
-  /** There it may go on, until its time is over. */
+  /** Nodes that did not respond. The trace may keep running there until it expires. */
   silent: SilentNode[]
 }
 
@@ -58,26 +60,29 @@ interface Running {
   tenant: TenantId
   info: TraceInfo
   trace: Trace
-  /** Nothing more is heard, and soon after nothing is kept. */
+  /** Stops recording and cancels the trace's timers. */
   stop(): void
 }
 
-/** What one node answers of a trace. */
-interface Told {
-  /** Null: it does not know the trace. */
+/** One node's response to a trace read. */
+interface NodeEvents {
+  /** Null if the node does not know the trace. */
   info: TraceInfo | null
   events: TracedEvent[]
   lost: number
 }
 
-/** Of one node: each is asked for every event while it runs. When there are so many, see `#makeRoom`. */
+/** Maximum traces per node, since every event is checked against each running trace. See `#evictFor`. */
 const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
-/** After its end a trace can still be read for so long. */
+/** How long a trace remains readable after it ends. */
 const KEPT_MS = 300_000
 const ID_LETTERS = 12
 
-/** Traces on all nodes: each node hears its own clients, whoever is asked puts what they heard together. */
+/**
+ * Manages cluster-wide traces. Each node records the events of its own clients, and the node that handles a read merges
+ * them.
+ */
 export class Traces {
   readonly #options: TracesOptions
   readonly #running = new Map<string, Running>()
@@ -85,19 +90,19 @@ export class Traces {
   constructor(options: TracesOptions) {
     this.#options = options
     const { control } = options
-    control.handle('trace-begin', (question) => this.#begin(question))
-    control.handle('trace-read', (question) => this.#told(question))
+    control.handle('trace-begin', (request) => this.#begin(request))
+    control.handle('trace-read', (request) => this.#readLocal(request))
     control.handle('trace-end', ({ tenant, id }) => ({ ended: this.#end(String(tenant), String(id)) }))
     control.handle('trace-list', ({ tenant }) => ({ traces: this.#listed(String(tenant)) }))
   }
 
-  /** Begins on all nodes that answer. */
-  async begin(tenant: TenantId, wish: TraceWish, seconds: number): Promise<TraceInfo & { silent: SilentNode[] }> {
+  /** Starts a trace on all nodes that respond. */
+  async begin(tenant: TenantId, filter: TraceWish, seconds: number): Promise<TraceInfo & { silent: SilentNode[] }> {
     const { clock, random, everywhere } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
-    const info: TraceInfo = { id: randomName(random, ID_LETTERS), until, ...wish }
+    const info: TraceInfo = { id: randomName(random, ID_LETTERS), until, ...filter }
     const { answers, silent } = await everywhere.ask({ ask: 'trace-begin', tenant, info })
-    if (answers.length > 0) return { ...this.#shown(info), silent }
+    if (answers.length > 0) return { ...this.#withWallClock(info), silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
   }
 
@@ -108,56 +113,56 @@ export class Traces {
     })
     const traces = new Map(answers.flatMap(({ answer }) => answer.traces.map((info) => [info.id, info])))
     const sorted = [...traces.values()].sort((a, b) => (a.until < b.until ? -1 : 1))
-    return { traces: sorted.map((info) => this.#shown(info)), silent }
+    return { traces: sorted.map((info) => this.#withWallClock(info)), silent }
   }
 
-  /** What all nodes have heard, in the order of cluster time. */
+  /** Returns a page of events from all nodes, ordered by cluster time. */
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { everywhere, clock } = this.#options
     const read = readCursor(after)
-    const { answers, silent } = await everywhere.ask<Told>({ ask: 'trace-read', tenant, id, after: read, limit })
+    const { answers, silent } = await everywhere.ask<NodeEvents>({ ask: 'trace-read', tenant, id, after: read, limit })
     const info = answers.find(({ answer }) => answer.info !== null)?.answer.info
     if (info === undefined || info === null) throw noTrace(id, silent)
     const isOver = Date.parse(info.until) <= clock.now()
-    // Nodes that came, or were out of reach, when it began.
+    // Start the trace on nodes that joined later or were unreachable when it began.
     const late = answers.filter(({ answer }) => answer.info === null)
     if (!isOver) {
       await Promise.all(late.map(({ node }) => everywhere.ask({ ask: 'trace-begin', tenant, info }, { only: node.id })))
     }
-    const heard = answers.flatMap(({ node, answer }) => answer.events.map((event) => ({ node, event })))
-    heard.sort((a, b) => a.event.timeMs - b.event.timeMs)
-    const page = heard.slice(0, limit)
+    const merged = answers.flatMap(({ node, answer }) => answer.events.map((event) => ({ node, event })))
+    merged.sort((a, b) => a.event.timeMs - b.event.timeMs)
+    const page = merged.slice(0, limit)
     for (const { node, event } of page) read[node.id] = Math.max(read[node.id] ?? 0, event.sequence)
     const events = page.map(({ node, event: { timeMs, sequence: _, ...event } }): ShownEvent => {
       return { time: new Date(toWallMs(clock, timeMs)).toISOString(), node: node.name, ...event }
     })
-    const told = answers.filter(({ node }) => page.some((each) => each.node === node))
-    const lost = told.reduce((sum, { answer }) => sum + answer.lost, 0)
+    const contributing = answers.filter(({ node }) => page.some((each) => each.node === node))
+    const lost = contributing.reduce((sum, { answer }) => sum + answer.lost, 0)
     const next = isOver && page.length < limit ? null : writeCursor(read)
-    return { ...this.#shown(info), events, lost, next, silent }
+    return { ...this.#withWallClock(info), events, lost, next, silent }
   }
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
-    const question = { ask: 'trace-end', tenant, id }
-    const { answers, silent } = await this.#options.everywhere.ask<{ ended: boolean }>(question)
+    const request = { ask: 'trace-end', tenant, id }
+    const { answers, silent } = await this.#options.everywhere.ask<{ ended: boolean }>(request)
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)
   }
 
   /** Between nodes `until` is in cluster time. The caller gets it in wall-clock time. */
-  #shown(info: TraceInfo): TraceInfo {
+  #withWallClock(info: TraceInfo): TraceInfo {
     return { ...info, until: new Date(toWallMs(this.#options.clock, Date.parse(info.until))).toISOString() }
   }
 
-  // --- this node's part
+  // --- Request handlers on each node
 
   #begin({ tenant, info }: Question): { began: boolean } {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info as TraceInfo
     if (this.#running.has(id)) return { began: false }
     const owner = tenant as TenantId
-    if (this.#running.size >= TRACES_MAX && !this.#makeRoom(owner)) {
-      throw new BrokerError('OVERLOADED', `${TRACES_MAX} traces are open: end one, or wait until some are over`)
+    if (this.#running.size >= TRACES_MAX && !this.#evictFor(owner)) {
+      throw new BrokerError('OVERLOADED', `${TRACES_MAX} traces are open: delete one, or wait until one expires`)
     }
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
@@ -176,8 +181,11 @@ export class Traces {
     return { began: true }
   }
 
-  /** Ends the trace that is over first of the tenant with most of them; false where that is the one that asks. */
-  #makeRoom(owner: TenantId): boolean {
+  /**
+   * Deletes the earliest-ending trace of the tenant with the most traces. Returns false if that tenant is the
+   * requester.
+   */
+  #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)
     const most = whoHasMost(owners, owner)
     if (most === null) return false
@@ -185,7 +193,7 @@ export class Traces {
     return this.#end(most, first!.id)
   }
 
-  #told({ tenant, id, after, limit }: Question): Told {
+  #readLocal({ tenant, id, after, limit }: Question): NodeEvents {
     const running = this.#running.get(String(id))
     if (running === undefined || running.tenant !== tenant) return { info: null, events: [], lost: 0 }
     const self = this.#options.everywhere.self
@@ -204,7 +212,7 @@ export class Traces {
   }
 }
 
-/** The last sequence that was read of each node, by its id. */
+/** The last sequence number read from each node, by node id. */
 type Cursor = Record<string, number>
 
 function writeCursor(cursor: Cursor): string {
@@ -217,12 +225,12 @@ function readCursor(text: string): Cursor {
     const cursor: unknown = JSON.parse(Buffer.from(text, 'base64url').toString())
     if (Object.values(cursor as Cursor).every(Number.isSafeInteger)) return { ...(cursor as Cursor) }
   } catch {
-    // Said below.
+    // Falls through to the error below.
   }
-  throw new BrokerError('INVALID_ARGUMENT', '"after" must be `next` of an answer before')
+  throw new BrokerError('INVALID_ARGUMENT', '"after" must be the `next` cursor of a previous response')
 }
 
 function noTrace(id: string, silent: readonly SilentNode[]): BrokerError {
-  const text = `There is no trace "${id}"${without(silent)}: it was ended, or is over for long`
+  const text = `There is no trace "${id}"${without(silent)}: it was deleted or has expired`
   return new BrokerError('NOT_FOUND', text)
 }

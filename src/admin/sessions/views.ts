@@ -1,4 +1,4 @@
-/** Sessions as operators see them, made of what nodes and ranges tell: pure. */
+/** Pure functions that merge the responses of nodes and inbox ranges into the session and tenant lists of the API. */
 import { type Clock, toWallMs } from '../../base/clock.ts'
 import { compareTexts } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
@@ -8,63 +8,66 @@ import type { SilentNode } from '../../rpc/broadcast.ts'
 export interface SessionInfo {
   client: string
   state: 'online' | 'offline'
-  /** Name of the node that the client is connected to; null: it is away. */
+  /** Name of the node that the client is connected to, or null if it is offline. */
   node: string | null
   user: string
   address: string
-  /** Of MQTT. */
+  /** The MQTT version. */
   protocol: string
-  /** ISO 8601; null: not now, or its node does not tell. */
+  /** ISO 8601. Null if the client is offline or its node did not respond. */
   connectedAt: string | null
-  /** ISO 8601; null: it is connected. */
+  /** ISO 8601. Null while the client is connected. */
   disconnectedAt: string | null
-  /** Its subscriptions and queue outlive the connection. */
+  /** Whether the subscriptions and queue outlive the connection. */
   persistent: boolean
-  /** 0 = none; null: not connected, or its node does not tell. */
+  /** 0 means no keep-alive. Null if the client is offline or its node did not respond. */
   keepAliveSeconds: number | null
-  /** 0 = ends with the connection; 4294967295 = never. */
+  /** 0 means that the session ends with the connection, 4294967295 that it never expires. */
   expirySeconds: number
   subscriptions: number
-  /** What waits for the client, on its way there too; null: not to be known now. */
+  /** Messages queued for the client, including those in flight. Null if currently unknown. */
   queuedMessages: number | null
   queuedBytes: number | null
-  /** Sent and not acknowledged to the end; null: as above. */
+  /** Messages sent to the client and not fully acknowledged. Null if currently unknown. */
   inFlight: number | null
-  /** Since it connected; null: as above. */
+  /** Traffic on the current connection. Null if the client is offline or its node did not respond. */
   bytesIn: number | null
   bytesOut: number | null
-  /** Messages given up since then, because it was too slow or they too large for it. */
+  /**
+   * Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.
+   */
   lost: number | null
 }
 
 export interface SessionList {
   sessions: SessionInfo[]
-  /** What `after` is for the next page; null: this is the last one. */
+  /** The `after` value for the next page, or null on the last page. */
   next: string | null
-  /** Nodes that did not answer: their clients may be missing. */
+  /** Nodes that did not respond. Their clients may be missing. */
   silent: SilentNode[]
 }
 
-/** All that is known of one client. */
+/** The live and persisted state of one client. */
 export interface Known {
   client: string
-  /** What its node tells. */
+  /** The connection, as reported by its node. */
   open: OpenSession | null
-  /** Name of the node that tells it. */
+  /** Name of the node that reported the connection. */
   node: string | null
-  /** What is stored. */
+  /** The persistent session, from the inbox range. */
   head: InboxHead | null
 }
 
 export interface Pages {
   open: readonly { node: string; page: OpenPage }[]
-  /** Null: they were not asked for. */
+  /** The page of persistent sessions, or null if they were not queried. */
   stored: { heads: readonly InboxHead[]; next: string | null } | null
 }
 
 /**
- * One page of all: up to where everybody has told, so that no client is left out, or shown without what another page has
- * of it. The cursor is a client id: whoever comes or goes, the others are seen once.
+ * Merges the pages of all nodes and the inbox service. The result ends where the shortest incomplete page ends, so that
+ * no client is skipped or shown with partial data. The cursor is a client id, so clients that connect or disconnect
+ * between pages do not cause others to be repeated or skipped.
  */
 export function mergePages({ open, stored }: Pages, limit: number): { known: Known[]; next: string | null } {
   const known = new Map<string, Known>()
@@ -87,29 +90,29 @@ export function mergePages({ open, stored }: Pages, limit: number): { known: Kno
 export interface TenantInfo {
   tenant: string
   connections: number
-  /** Stored ones, connected or not. */
+  /** Persistent sessions, online or offline. */
   sessions: number
-  /** Messages. */
+  /** Retained messages. */
   retained: number
-  /** It has settings of its own, from a configuration or from operators. */
+  /** Whether the tenant has its own settings, from a configuration file or the API. */
   configured: boolean
 }
 
-/** What one node tells of tenants, by name. */
+/** One node's page of tenants, sorted by name. */
 export interface TenantParts {
   tenants: (Pick<TenantInfo, 'tenant'> & Partial<TenantInfo>)[]
-  /** There are more behind this one; null: there are none. */
+  /** The last tenant of this page if more follow, otherwise null. */
   until: string | null
 }
 
 export interface TenantList {
   tenants: TenantInfo[]
-  /** As of {@link SessionList}. */
+  /** The `after` value for the next page, or null on the last page. */
   next: string | null
   silent: SilentNode[]
 }
 
-/** As {@link mergePages}: up to where every node has told. */
+/** Merges and sums the tenant pages of all nodes, with the same paging rule as {@link mergePages}. */
 export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
   const sums = new Map<string, TenantInfo>()
   for (const { tenant, ...part } of pages.flatMap(({ tenants }) => tenants)) {
@@ -126,12 +129,15 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
   return { tenants: tenants.slice(0, limit), next: tenants[limit - 1]!.tenant }
 }
 
-/** Up to where all pages go; null: to the end. */
+/** Returns the smallest page end, or null if every page is complete. */
 function earliest(ends: readonly (string | null)[]): string | null {
   return ends.filter((end) => end !== null).sort(compareTexts)[0] ?? null
 }
 
-/** Two nodes may tell of a client that moves from one to the other: the later connection counts. */
+/**
+ * Records a client's connection. Two nodes may both report a client that is moving between them; the newer connection
+ * wins.
+ */
 export function addOpen(known: Known, session: OpenSession, node: string): void {
   if (known.open !== null && known.open.connectedAtMs >= session.connectedAtMs) return
   known.open = session
@@ -140,7 +146,7 @@ export function addOpen(known: Known, session: OpenSession, node: string): void 
 
 const PROTOCOLS = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
-/** @param nameOf a node's name by its id */
+/** @param nameOf returns the name of a node id */
 export function sessionOf(
   { client, open, node, head }: Known,
   nameOf: (id: string) => string,
@@ -148,7 +154,8 @@ export function sessionOf(
 ): SessionInfo {
   if (open === null) return storedSession(head!, nameOf, clock)
   const { user, address, protocol, persistent, keepAliveSeconds, expirySeconds, subscriptions, inFlight } = open
-  // What waits at the connection has left the queue's list, not the queue: it is counted there until it is acknowledged.
+  // A message stays in the inbox until it is acknowledged, so the inbox count includes those buffered at the
+  // connection.
   const queued = persistent ? head : null
   return {
     ...{ client, state: 'online', node, user, address, protocol: PROTOCOLS[protocol] },

@@ -6,21 +6,21 @@ import type { Control } from '../../rpc/admin-rpc.ts'
 import type { Everywhere, SilentNode } from '../../rpc/broadcast.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'
 
-/** What a tenant has of something, or used of it in the last second, on all nodes together. */
+/** A tenant's cluster-wide use of one resource: the current total, or the rate over the last second. */
 export interface QuotaInfo {
-  /** Its limit is the setting of that name with `Max`. */
+  /** The resource. Its limit is the setting with this name plus `Max`. */
   name: Resource
   kind: 'total' | 'rate'
-  /** Null: its ranges do not answer now. */
+  /** Null if the ranges that count this resource do not respond. */
   used: number | null
-  /** Null: none. */
+  /** Null if unlimited. */
   limit: number | null
 }
 
 export interface QuotaList {
   tenant: TenantId
   quotas: QuotaInfo[]
-  /** Nodes whose part is missing. */
+  /** Nodes that did not respond. Their usage is missing. */
   silent: SilentNode[]
 }
 
@@ -32,15 +32,15 @@ export interface QuotaDeskOptions {
 
 type Usage = Record<Resource, number>
 
-/** Answers for this node. */
+/** Registers the handler that reports a tenant's usage on this node. */
 export function answerForQuotas(control: Pick<Control, 'handle'>, quotas: Pick<Quotas, 'usage'>): void {
   control.handle('quotas', ({ tenant }) => {
     if (typeof tenant === 'string' && isTenantName(tenant)) return quotas.usage(tenant as TenantId)
-    throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell of quotas: the question names no tenant')
+    throw new BrokerError('INVALID_ARGUMENT', 'Cannot report quota usage: the request has no valid tenant name')
   })
 }
 
-/** What operators see of quotas. */
+/** Reports a tenant's cluster-wide quota usage. */
 export class QuotaDesk {
   readonly #options: QuotaDeskOptions
 
@@ -60,7 +60,7 @@ export class QuotaDesk {
       const used = answers.reduce((sum, { answer }) => sum + (answer[name] ?? 0), 0)
       return { name, kind: RESOURCES[name], used: Math.round(used), limit: limit === Infinity ? null : limit }
     })
-    // Its ranges count it, and are asked before each message is kept.
+    // Retained usage is counted by the retain ranges, not by the nodes.
     const kept = new Map<Resource, number | null>([
       ['retainTopics', retained.topics],
       ['retainBytes', retained.bytes],

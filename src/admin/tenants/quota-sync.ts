@@ -4,7 +4,10 @@ import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { QuotaReport, Quotas } from '../../tenant/index.ts'
 
-/** Beside heartbeats: shares that are late are wrong, and a slow link for deliveries must not make them so. */
+/**
+ * Usage reports share the Raft link with heartbeats. Late reports give nodes wrong quota shares, so they must not queue
+ * behind message deliveries.
+ */
 const QUOTAS: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.quotas,
@@ -13,31 +16,31 @@ const QUOTAS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** Tenants in one message: 64 KiB at most, mostly. */
+/** Maximum tenants per message, which usually keeps it under 64 KiB. */
 const TENANTS_MAX = 250
 
 export interface QuotaExchangeOptions {
   quotas: Quotas
   peers: Peers
   stored: StoredTenants
-  /** Ranges of `inbox` that this node's store leads. */
+  /** Returns the inbox ranges that this node leads. */
   led: () => readonly RangeDescriptor[]
-  /** The other nodes with clients, as of now. */
+  /** Returns the other nodes that currently have the `mqtt` role. */
   others: () => Iterable<string>
 }
 
-/** Tells nodes with clients what tenants use here, and hears what they use there. */
+/** Sends this node's tenant usage to the nodes with the `mqtt` role, and receives the usage of other nodes. */
 export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchangeOptions): void {
   peers.handleMessages(QUOTAS, {
     received: (from, bytes) => {
-      const letter = decodeLetter(bytes)
-      if (letter !== null) quotas.heard(from, letter.report, letter.whole)
+      const message = decodeLetter(bytes)
+      if (message !== null) quotas.heard(from, message.report, message.whole)
     },
   })
   const tell = (report: QuotaReport, whole: boolean) => {
-    const letters = encodeLetters(report, whole)
-    // What a link does not take is told again a quarter of a second later.
-    for (const node of others()) for (const letter of letters) peers.send(node as HostId, QUOTAS, letter)
+    const messages = encodeLetters(report, whole)
+    // A failed send needs no retry, because the next report follows in 250 ms.
+    for (const node of others()) for (const message of messages) peers.send(node as HostId, QUOTAS, message)
   }
   quotas.connect(
     { tell },
@@ -56,30 +59,30 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
   )
 }
 
-interface Letter {
-  /** Tenants that are not named use nothing that matters. */
+interface UsageMessage {
+  /** True if this starts a full report: tenants that the report omits have no relevant usage. */
   whole: boolean
   report: QuotaReport
 }
 
-/** At least one; all but the first add to it. */
+/** Splits a report into one or more messages. Those after the first are incremental. */
 export function encodeLetters(report: QuotaReport, whole: boolean): Uint8Array[] {
   const tenants = Object.entries(report)
-  const letters: Uint8Array[] = []
+  const messages: Uint8Array[] = []
   for (let from = 0; from === 0 || from < tenants.length; from += TENANTS_MAX) {
     const part = Object.fromEntries(tenants.slice(from, from + TENANTS_MAX))
-    const letter: Letter = { whole: whole && from === 0, report: part }
-    letters.push(Buffer.from(JSON.stringify(letter)))
+    const message: UsageMessage = { whole: whole && from === 0, report: part }
+    messages.push(Buffer.from(JSON.stringify(message)))
   }
-  return letters
+  return messages
 }
 
-/** Null where it is damaged. */
-export function decodeLetter(bytes: Uint8Array): Letter | null {
+/** Returns null if the message is malformed. */
+export function decodeLetter(bytes: Uint8Array): UsageMessage | null {
   try {
-    const { whole, report } = JSON.parse(Buffer.from(bytes).toString()) as Letter
-    const isSound = Object.values(report).every((lines) => Object.values(lines).every(Number.isFinite))
-    return typeof whole === 'boolean' && isSound ? { whole, report } : null
+    const { whole, report } = JSON.parse(Buffer.from(bytes).toString()) as UsageMessage
+    const isValid = Object.values(report).every((lines) => Object.values(lines).every(Number.isFinite))
+    return typeof whole === 'boolean' && isValid ? { whole, report } : null
   } catch {
     return null
   }

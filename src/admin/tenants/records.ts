@@ -4,10 +4,13 @@ import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
 
-/** Sections of the settings in the `meta` range: one record a tenant, and one for all. */
+/**
+ * Settings sections of the `meta` range. The first has one record per tenant, the second one record of defaults for all
+ * tenants.
+ */
 export const TENANT_SECTION = 'tenants'
 export const COMMON_SECTION = 'tenants-common'
-/** The only name in the section for all. */
+/** The name of the single record in the defaults section. */
 const COMMON_NAME = 'settings'
 
 export interface RecordName {
@@ -15,17 +18,17 @@ export interface RecordName {
   name: string
 }
 
-/** @param tenant null: all tenants */
+/** Returns the record name for a tenant, or for the defaults if `tenant` is null. */
 export function recordOf(tenant: TenantId | null): RecordName {
   return tenant === null ? { section: COMMON_SECTION, name: COMMON_NAME } : { section: TENANT_SECTION, name: tenant }
 }
 
-/** As JSON; null: nothing is set, and there is no record. */
+/** Encodes settings as JSON. Returns null if there are none, in which case no record is stored. */
 export function encodeSettings(settings: Partial<TenantSettings>): Uint8Array | null {
   return Object.keys(settings).length === 0 ? null : new TextEncoder().encode(JSON.stringify(settings))
 }
 
-/** What this version knows of it: a newer one may have written more. */
+/** Decodes a settings record. Settings that only a newer version knows are skipped and reported in `errors`. */
 export function decodeSettings(record: Pick<Setting, 'value'> | null): {
   settings: Partial<TenantSettings>
   errors: string[]
@@ -38,7 +41,10 @@ export function decodeSettings(record: Pick<Setting, 'value'> | null): {
   }
 }
 
-/** Settings that operators have set are in force here as soon as this node's replica has them. The returned function ends it. */
+/**
+ * Applies stored tenant settings as soon as they reach this node's meta replica. Returns a function that stops
+ * watching.
+ */
 export function followRecords(
   meta: Pick<MetaObserver, 'watch'>,
   settings: Pick<SettingsSource, 'set'>,
@@ -50,7 +56,7 @@ export function followRecords(
     const tenant = name.section === COMMON_SECTION ? null : (name.name as TenantId)
     if (change.type !== 'setting') return settings.set(tenant, null)
     const { settings: known, errors } = decodeSettings(change.setting)
-    if (errors.length > 0) log.warn({ tenant, errors }, 'Settings that this version does not know are left out')
+    if (errors.length > 0) log.warn({ tenant, errors }, 'Ignoring tenant settings that this version does not support')
     settings.set(tenant, known)
   })
 }

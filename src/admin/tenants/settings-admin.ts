@@ -17,7 +17,7 @@ import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './reco
 
 export interface SettingsDeskOptions {
   meta: MetaRanges
-  /** As this node knows it. */
+  /** Returns this node's copy of the meta range, which may lag. */
   state(): MetaState
   settings: Pick<SettingsSource, 'layers'>
   /** The limits of this node. Other nodes may be configured differently. */
@@ -27,7 +27,7 @@ export interface SettingsDeskOptions {
 
 type SettingName = keyof typeof SETTINGS
 
-/** One setting in force, with all that is to be known of it. */
+/** A setting's definition, with its effective value and the source of that value. */
 export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
   value: string | number | boolean
@@ -35,9 +35,9 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
 }
 
 export interface SettingList {
-  /** Null: what holds for all tenants, unless one has its own. */
+  /** Null for the defaults of all tenants. */
   tenant: TenantId | null
-  /** Of what operators have set here; 0 = nothing. For {@link SettingsChange.version}. */
+  /** Version of the stored record, or 0 if there is none. See {@link SettingsChange.version}. */
   version: number
   settings: SettingInfo[]
   /** Settings that have no effect, with the reason. Absent in responses of older nodes. */
@@ -45,23 +45,26 @@ export interface SettingList {
 }
 
 export interface SettingsChange {
-  /** By name; null takes one back to what it would be without. */
+  /** New values by setting name. Null unsets a setting, so that the inherited value applies. */
   settings: Readonly<Record<string, unknown>>
-  /** Change nothing unless this is still the version; null: whatever it is. */
+  /** If not null, the change applies only if this is still the current version. */
   version: number | null
-  /** Who asks, for the log. */
+  /** The caller's name, for the log. */
   by: string
 }
 
-/** All records lie in one range. */
+/** The meta service has a single range, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
-/** Of all tenants together: half of what the `meta` range takes, so that rules of balancers always find room. */
+/**
+ * Maximum size of all tenant records together. It is half the capacity of the `meta` range, so that balancer rules
+ * always fit.
+ */
 const BYTES_MAX = 8 * 2 ** 20
 const TENANTS_MAX = 50_000
-/** Others may change the same record meanwhile. */
+/** Maximum compare-and-set attempts when the record is changed concurrently. */
 const TRIES_MAX = 5
 
-/** What operators see and set of tenants' settings, in the whole cluster. */
+/** Lists and changes tenant settings for the whole cluster. */
 export class SettingsDesk {
   readonly #options: SettingsDeskOptions
 
@@ -69,26 +72,26 @@ export class SettingsDesk {
     this.#options = options
   }
 
-  /** @param tenant null: what holds for all */
+  /** Lists a tenant's effective settings, or the defaults if `tenant` is null. */
   list(tenant: TenantId | null): SettingList {
     const { settings, limits } = this.#options
-    return listOf(tenant, settings.layers(tenant), versionOf(this.#known(tenant)), limits)
+    return listOf(tenant, settings.layers(tenant), versionOf(this.#localRecord(tenant)), limits)
   }
 
-  /** All of the changes or none; answers with what is in force then. */
+  /** Applies all changes atomically and returns the new effective settings. */
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
-    const { set, unset } = checked(settings)
-    let record = this.#known(tenant)
-    // Another node may have known a newer one.
+    const { set, unset } = parseChanges(settings)
+    let record = this.#localRecord(tenant)
+    // The caller may have read a newer version from another node, so check with the leader.
     if (version !== null && version !== versionOf(record)) record = await this.#read(tenant)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      if (version !== null && version !== versionOf(record)) throw changedMeanwhile(tenant, version, versionOf(record))
+      if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))
       const after = { ...decodeSettings(record).settings, ...set }
       for (const name of unset) delete after[name]
       const written = await this.#write(tenant, record, encodeSettings(after))
       if ('conflict' in written) record = written.conflict
       else {
-        this.#options.log.info({ tenant, settings, by }, 'Settings of a tenant were changed')
+        this.#options.log.info({ tenant, settings, by }, 'Tenant settings changed')
         const own = tenant === null ? { 'set-for-all': after } : { set: after }
         const layers = { ...this.#options.settings.layers(tenant), ...own }
         const list = listOf(tenant, layers, written.version, this.#options.limits)
@@ -98,7 +101,7 @@ export class SettingsDesk {
     }
     throw new BrokerError(
       'CONFLICT',
-      `Cannot change settings of ${called(tenant)}: others do so all the time; try again`,
+      `Cannot change settings of ${called(tenant)}: too many concurrent changes; try again`,
     )
   }
 
@@ -108,44 +111,47 @@ export class SettingsDesk {
     value: Uint8Array | null,
   ): Promise<{ version: number } | { conflict: Setting | null }> {
     if (record === null && value === null) {
-      // This node may not have heard of it yet.
+      // Read from the leader, because this node's copy may not have the record yet.
       const current = await this.#read(tenant)
       return current === null ? { version: 0 } : { conflict: current }
     }
-    if (value !== null) this.#checkRoom(tenant, record, value)
+    if (value !== null) this.#checkCapacity(tenant, record, value)
     const change = { ...recordOf(tenant), value, expected: versionOf(record) }
-    const answer = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
-    if (answer.type === 'done') return { version: value === null ? 0 : answer.revision }
-    if (answer.reason === 'conflict') return { conflict: answer.current ?? null }
-    const code = answer.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
-    throw new BrokerError(code, `Cannot change settings of ${called(tenant)}: ${answer.detail}`)
+    const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    if (response.type === 'done') return { version: value === null ? 0 : response.revision }
+    if (response.reason === 'conflict') return { conflict: response.current ?? null }
+    const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
+    throw new BrokerError(code, `Cannot change settings of ${called(tenant)}: ${response.detail}`)
   }
 
-  #checkRoom(tenant: TenantId | null, record: Setting | null, value: Uint8Array): void {
+  #checkCapacity(tenant: TenantId | null, record: Setting | null, value: Uint8Array): void {
     if (tenant === null || value.length <= (record?.value.length ?? 0)) return
     const records = this.#options.state().settings.get(TENANT_SECTION)
     let bytes = value.length - (record?.value.length ?? 0)
     for (const other of records?.values() ?? []) bytes += other.value.length
     const isOver = bytes > BYTES_MAX || (record === null && (records?.size ?? 0) >= TENANTS_MAX)
     if (!isOver) return
-    const text = `Cannot set more for tenant "${tenant}": ${records!.size} tenants have settings of their own already`
-    throw new BrokerError('QUOTA_EXCEEDED', `${text}; set what most have in common for all, or use a settings plugin`)
+    const text = `Cannot store more settings for tenant "${tenant}": the limit is reached with ${records!.size} tenants`
+    throw new BrokerError(
+      'QUOTA_EXCEEDED',
+      `${text}; move common values to the defaults for all tenants, or use a settings plugin`,
+    )
   }
 
-  #known(tenant: TenantId | null): Setting | null {
+  #localRecord(tenant: TenantId | null): Setting | null {
     const { section, name } = recordOf(tenant)
     return this.#options.state().setting(section, name)
   }
 
   async #read(tenant: TenantId | null): Promise<Setting | null> {
-    const answer = await this.#options.meta.query(ANY_KEY, { type: 'setting', ...recordOf(tenant) })
-    return answer.type === 'setting' ? answer.setting : null
+    const response = await this.#options.meta.query(ANY_KEY, { type: 'setting', ...recordOf(tenant) })
+    return response.type === 'setting' ? response.setting : null
   }
 }
 
-function checked(given: SettingsChange['settings']): { set: Partial<TenantSettings>; unset: SettingName[] } {
+function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantSettings>; unset: SettingName[] } {
   const unset = Object.keys(given).filter((name) => given[name] === null)
-  // A name that is taken back must exist as well.
+  // The names of settings to unset are validated too.
   const valued = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null))
   const unknown = unset.filter((name) => !Object.hasOwn(SETTINGS, name)).map((name) => [name, ''])
   const { settings, errors } = parseSettings({ ...valued, ...Object.fromEntries(unknown) })
@@ -174,8 +180,8 @@ function versionOf(record: Setting | null): number {
   return record?.version ?? 0
 }
 
-function changedMeanwhile(tenant: TenantId | null, version: number, now: number): BrokerError {
-  const text = `Cannot change settings of ${called(tenant)}: they have version ${now}, not ${version}; look at them again`
+function versionConflict(tenant: TenantId | null, version: number, now: number): BrokerError {
+  const text = `Cannot change settings of ${called(tenant)}: they have version ${now}, not ${version}; read them again and retry`
   return new BrokerError('CONFLICT', text)
 }
 

@@ -3,14 +3,14 @@ import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
 
-/** Section of the settings in the `meta` range: one record a rule, under its prefix. */
+/** The settings section of the `meta` range that holds one record per rule, named by its prefix. */
 export const TRAFFIC_SECTION = 'traffic'
 
 export function encodeRule({ tag, otherwise }: TrafficRule): Uint8Array {
   return new TextEncoder().encode(JSON.stringify({ tag, otherwise }))
 }
 
-/** Null: another version wrote it. */
+/** Returns null if this version cannot parse the rule. */
 export function decodeRule({ name, value }: Setting): TrafficRule | null {
   try {
     const { tag, otherwise } = JSON.parse(new TextDecoder().decode(value)) as Partial<TrafficRule>
@@ -21,14 +21,14 @@ export function decodeRule({ name, value }: Setting): TrafficRule | null {
   }
 }
 
-/** Rules that operators have set are in force here as soon as this node's replica has them. */
+/** Applies stored traffic rules as soon as they reach this node's meta replica. */
 export function followRules(meta: Pick<MetaObserver, 'watch'>, directory: ServiceDirectory, log: Logger): void {
   meta.watch((change) => {
     if (change.type === 'setting-removed' && change.section === TRAFFIC_SECTION) return directory.unset(change.name)
     if (change.type !== 'setting' || change.setting.section !== TRAFFIC_SECTION) return
     const rule = decodeRule(change.setting)
     if (rule !== null) return directory.set(rule)
-    log.warn({ prefix: change.setting.name }, 'A traffic rule that this version does not know is left out')
+    log.warn({ prefix: change.setting.name }, 'Ignoring a traffic rule that this version does not support')
     directory.unset(change.setting.name)
   })
 }

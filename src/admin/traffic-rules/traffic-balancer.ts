@@ -4,15 +4,15 @@ import type { ServiceDirectory } from '../../rpc/index.ts'
 
 export interface TrafficBalancerOptions {
   directory: ServiceDirectory
-  /** Of this node. */
+  /** This node's tags. */
   tags: readonly string[]
-  /** Is asked first. */
+  /** The configured balancer plugin. Its redirect takes precedence over traffic rules. */
   plugin: BalancerPlugin
 }
 
 /**
- * Sends clients to the nodes that the rule of their tenant names (MQTT 5.0 4.11). Only MQTT 5 clients can be told where to:
- * others stay or are refused, as the rule says.
+ * Redirects clients to the nodes named by their tenant's traffic rule (MQTT 5.0 4.11). Only MQTT 5 clients can be
+ * redirected. The rule's `otherwise` decides whether the others are served here or rejected.
  */
 export class TrafficBalancer implements BalancerPlugin {
   readonly #options: TrafficBalancerOptions
@@ -27,9 +27,9 @@ export class TrafficBalancer implements BalancerPlugin {
     if (chosen !== null) return chosen
     const rule = directory.ruleFor(client.tenant)
     if (rule === null || tags.includes(rule.tag)) return null
-    const place = client.protocol === 5 ? directory.byKey(rule.tag, client.clientId) : null
-    if (place === null && rule.otherwise === 'any') return null
-    return { permanent: false, reference: place?.reference ?? null }
+    const target = client.protocol === 5 ? directory.byKey(rule.tag, client.clientId) : null
+    if (target === null && rule.otherwise === 'any') return null
+    return { permanent: false, reference: target?.reference ?? null }
   }
 
   places(tenant: TenantId): boolean {

@@ -16,7 +16,7 @@ export interface TrafficDeskOptions {
 }
 
 export interface TrafficRuleInfo extends TrafficRule {
-  /** Those with the tag that take clients now, each with what clients are told; null: it cannot be named to them. */
+  /** The nodes that have the tag and accept clients, each with its Server Reference (null if it has none). */
   nodes: { node: string; reference: string | null }[]
 }
 
@@ -24,11 +24,11 @@ export interface TrafficList {
   rules: TrafficRuleInfo[]
 }
 
-/** All records lie in one range. */
+/** The meta service has a single range, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 const RULES_MAX = 1_000
 
-/** What operators see and set of traffic rules, in the whole cluster. */
+/** Lists, sets and deletes the cluster's traffic rules. */
 export class TrafficDesk {
   readonly #options: TrafficDeskOptions
 
@@ -40,45 +40,45 @@ export class TrafficDesk {
     return { rules: this.#options.directory.rules.map((rule) => this.#infoOf(rule)) }
   }
 
-  /** Adds the rule, or replaces that of its prefix. @param by who asks, for the log */
+  /** Adds a rule or replaces the one with the same prefix. `by` is the caller's name, for the log. */
   async set(rule: TrafficRule, by: string): Promise<TrafficRuleInfo> {
     const { directory, log } = this.#options
     const { prefix, tag } = rule
     checkPrefix(prefix)
     if (!isRuleTag(tag)) {
       const allowed = 'it must be one of node.tags, 1 to 64 letters, digits and _ . : / -, or zone=ZONE'
-      throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is no tag: ${allowed}`)
+      throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is not a valid tag: ${allowed}`)
     }
     const { rules } = directory
     if (rules.length >= RULES_MAX && !rules.some((other) => other.prefix === prefix)) {
       throw new BrokerError('QUOTA_EXCEEDED', `There are ${RULES_MAX} traffic rules already: remove one first`)
     }
     await this.#write(prefix, encodeRule(rule))
-    log.info({ ...rule, by }, 'A traffic rule was set')
+    log.info({ ...rule, by }, 'Traffic rule set')
     return this.#infoOf(rule)
   }
 
   async remove(prefix: string, by: string): Promise<{ prefix: string }> {
     checkPrefix(prefix)
     const { meta, log } = this.#options
-    // This node may not have heard of it yet.
-    const answer = await meta.query(ANY_KEY, { type: 'setting', section: TRAFFIC_SECTION, name: prefix })
-    if (answer.type === 'setting' && answer.setting === null) {
+    // Read from the leader, because this node's copy may not have the rule yet.
+    const response = await meta.query(ANY_KEY, { type: 'setting', section: TRAFFIC_SECTION, name: prefix })
+    if (response.type === 'setting' && response.setting === null) {
       throw new BrokerError('NOT_FOUND', `There is no traffic rule for "${prefix}"`)
     }
     await this.#write(prefix, null)
-    log.info({ prefix, by }, 'A traffic rule was removed')
+    log.info({ prefix, by }, 'Traffic rule removed')
     return { prefix }
   }
 
   async #write(prefix: string, value: Uint8Array | null): Promise<void> {
-    // Whatever it was: a rule is always set as a whole.
+    // No version check is needed, because a rule is always replaced as a whole.
     const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
     const command: MetaCommand = { type: 'set', changes: [change] }
-    const answer = await this.#options.meta.mutate(ANY_KEY, command)
-    if (answer.type === 'done') return
-    const code = answer.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
-    throw new BrokerError(code, `Cannot change the traffic rule for "${prefix}": ${answer.detail}`)
+    const response = await this.#options.meta.mutate(ANY_KEY, command)
+    if (response.type === 'done') return
+    const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
+    throw new BrokerError(code, `Cannot change the traffic rule for "${prefix}": ${response.detail}`)
   }
 
   #infoOf(rule: TrafficRule): TrafficRuleInfo {
@@ -90,6 +90,6 @@ export class TrafficDesk {
 
 function checkPrefix(prefix: string): void {
   if (prefix === EVERY_TENANT || isTenantName(prefix)) return
-  const allowed = `how tenants' names begin, 1 to 64 letters, digits and _ . : @ -, or "${EVERY_TENANT}" for all of them`
-  throw new BrokerError('INVALID_ARGUMENT', `"${prefix.slice(0, 100)}" is no prefix: it must be ${allowed}`)
+  const allowed = `the start of a tenant name (1 to 64 letters, digits and _ . : @ -), or "${EVERY_TENANT}" for all tenants`
+  throw new BrokerError('INVALID_ARGUMENT', `"${prefix.slice(0, 100)}" is not a valid prefix: it must be ${allowed}`)
 }

@@ -12,27 +12,27 @@ import { EXPLANATION } from './session-schemas.ts'
 import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
 
 const TRACE_SECONDS = 300
-/** Between two looks for events of a trace that is read as a stream. */
-const LOOK_MS = 500
+/** How often a streamed trace polls for new events. */
+const POLL_MS = 500
 const TOP_MAX = 100
 const TOP_DEFAULT = 10
 
 const TRACE: Schema = {
   type: 'object',
   properties: {
-    client: { type: 'string', description: 'client id' },
-    topic: { type: 'string', description: 'topic filter' },
-    address: { type: 'string', description: 'where clients connect from' },
+    client: { type: 'string', description: 'Trace this client id.' },
+    topic: { type: 'string', description: 'Trace topics that match this filter.' },
+    address: { type: 'string', description: 'Trace clients that connect from this IP address.' },
     seconds: { type: 'integer', minimum: 1, maximum: TRACE_SECONDS_MAX, default: TRACE_SECONDS },
   },
 }
-interface Asked extends TraceWish {
+interface TraceBody extends TraceWish {
   seconds: number
 }
 
 const TOP = { limit: { type: 'integer', minimum: 1, maximum: TOP_MAX, default: TOP_DEFAULT } } as const
 
-/** Who gets a topic, what a client does, and who is busy, over HTTP. */
+/** Routes for diagnostics: explain, traces and top. */
 export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopClients; clock: Clock }): ApiRoute[] {
   const { explain, traces, top, clock } = parts
   const path = '/tenants/:tenant/traces'
@@ -41,7 +41,7 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
   return [
     {
       ...{ method: 'GET', path: '/tenants/:tenant/explain', role: 'read', tag: 'sessions', result: EXPLANATION },
-      summary: 'Tells who gets the messages of a topic, by which subscription, and where they wait.',
+      summary: 'Shows which subscriptions match a topic, and where their messages are queued.',
       query: { topic: { type: 'string' } },
       needs: ['topic'],
       answer: ({ params, query: { topic = '' } }) => {
@@ -55,12 +55,12 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
     },
     {
       ...{ method: 'POST', path, role: 'operate', tag, body: TRACE },
-      summary: 'Follows a client, a topic or an address on all nodes, for some minutes.',
+      summary: 'Starts a time-limited trace of a client, topic or address on all nodes.',
       answer: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
     },
     {
       ...{ method: 'GET', path: one, role: 'operate', tag, query: PAGE },
-      summary: 'Reads what a trace has heard; `next` asks for what comes later, until it is null.',
+      summary: "Returns a page of a trace's events. `next` is null once the trace has ended and all events were read.",
       answer: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
     },
     {
@@ -69,33 +69,39 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
         path: `${one}/events`,
         role: 'operate',
         tag,
-        summary: 'Tells the events of a trace as they come, and in `silent` the nodes whose events are missing.',
+        summary: "Streams a trace's events. A `silent` event lists the nodes that do not respond.",
       },
-      stream: ({ params }, sink) => tell(traces, tenantOf(params), params.id!, sink, clock),
+      stream: ({ params }, sink) => streamTrace(traces, tenantOf(params), params.id!, sink, clock),
     },
     {
-      ...{ method: 'DELETE', path: one, role: 'operate', tag, summary: 'Ends a trace, and forgets its events.' },
+      ...{ method: 'DELETE', path: one, role: 'operate', tag, summary: 'Stops a trace and discards its events.' },
       answer: ({ params }) => traces.end(tenantOf(params), params.id!),
     },
     {
       ...{ method: 'GET', path: '/tenants/:tenant/top', role: 'read', tag: 'sessions', query: TOP },
-      summary: 'Looks for a second who is busy: clients by bytes, and those that are slow.',
+      summary: "Samples a tenant's clients for one second and lists the busiest and the slowest.",
       answer: ({ params, query }) => top.look(tenantOf(params), limitOf(query)),
     },
     {
       ...{ method: 'GET', path: '/top', role: 'read', tag: 'sessions', query: TOP },
-      summary: 'The same of all tenants, and these by their messages.',
+      summary: 'Samples all clients for one second and lists the busiest, the slowest, and the busiest tenants.',
       answer: ({ query }) => top.look(null, limitOf(query)),
     },
   ]
 }
 
-/** Ends by itself when the trace does. */
-async function tell(traces: Traces, tenant: TenantId, id: string, sink: EventSink, clock: Clock): Promise<() => void> {
+/** Streams the events of a trace, and ends the stream when the trace ends. */
+async function streamTrace(
+  traces: Traces,
+  tenant: TenantId,
+  id: string,
+  sink: EventSink,
+  clock: Clock,
+): Promise<() => void> {
   let stopped = false
   let cancel = () => {}
   let missing = ''
-  const look = async (after: string): Promise<void> => {
+  const poll = async (after: string): Promise<void> => {
     try {
       const { events, lost, next, silent } = await traces.read(tenant, id, { after, limit: PAGE_MAX })
       const names = silent.map(({ node }) => node).sort()
@@ -105,15 +111,15 @@ async function tell(traces: Traces, tenant: TenantId, id: string, sink: EventSin
       for (const event of events) sink.send('event', event)
       await sink.room()
       if (next === null) sink.end()
-      else if (!stopped) cancel = clock.after(events.length === PAGE_MAX ? 0 : LOOK_MS, () => void look(next))
+      else if (!stopped) cancel = clock.after(events.length === PAGE_MAX ? 0 : POLL_MS, () => void poll(next))
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       sink.end()
     }
   }
-  // Whether there is such a trace is said before anything else.
+  // Read once first, so that an unknown trace gets a 404 instead of an empty stream.
   await traces.read(tenant, id, { after: '', limit: 1 })
-  void look('')
+  void poll('')
   return () => {
     stopped = true
     cancel()
@@ -121,8 +127,9 @@ async function tell(traces: Traces, tenant: TenantId, id: string, sink: EventSin
 }
 
 function traceOf(body: unknown): [TraceWish, number] {
-  const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = (body ?? {}) as Partial<Asked>
-  if (client === null && topic === null && address === null) throw invalid('client', 'given, or "topic", or "address"')
+  const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = (body ?? {}) as Partial<TraceBody>
+  if (client === null && topic === null && address === null)
+    throw invalid('client', 'set, unless "topic" or "address" is')
   if (topic !== null && !isValidTopicFilter(topic)) throw invalid('topic', 'a topic filter')
   return [{ client, topic, address }, seconds]
 }

@@ -1,13 +1,17 @@
 import type { Gates } from '../../admin/ranges/feature-gates.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
-const held: Schema = { type: 'boolean', description: 'no gate opens, although all nodes could do its feature' }
+const held: Schema = { type: 'boolean', description: 'If true, no gate opens even when all nodes support its feature.' }
 const gate: Schema = {
   type: 'object',
   properties: {
     feature: { type: 'string' },
-    open: { type: 'boolean', description: 'the cluster relies on it: a program without it is refused' },
-    lacking: { type: 'array', items: { type: 'string' }, description: 'nodes whose program cannot do it' },
+    open: { type: 'boolean', description: 'The feature is enabled, and nodes whose version lacks it are rejected.' },
+    lacking: {
+      type: 'array',
+      items: { type: 'string' },
+      description: 'Nodes whose version does not support the feature.',
+    },
   },
 }
 
@@ -17,16 +21,24 @@ export function gateRoutes(gates: Gates): ApiRoute[] {
   return [
     {
       ...{ method: 'GET', path: '/gates', role: 'read', tag: 'cluster' },
-      summary: 'Lists the features of the nodes, and which of them the cluster relies on.',
+      summary: 'Lists the feature gates, whether each is open, and the nodes that lack its feature.',
       result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
       answer: () => gates.list(),
     },
     {
-      ...{ ...hold, method: 'PUT', summary: 'Keeps gates shut, so that there is a way back from an upgrade.' },
+      ...{
+        ...hold,
+        method: 'PUT',
+        summary: 'Holds closed feature gates closed, so that an upgrade can be rolled back.',
+      },
       answer: () => gates.hold(true),
     },
     {
-      ...{ ...hold, method: 'DELETE', summary: 'Lets gates open, for ever, as soon as all nodes have their features.' },
+      ...{
+        ...hold,
+        method: 'DELETE',
+        summary: 'Releases the hold. Each gate opens permanently once all nodes support its feature.',
+      },
       answer: () => gates.hold(false),
     },
   ]

@@ -11,7 +11,7 @@ const LEVELS: Schema = {
       type: 'array',
       items: { type: 'object', properties: { node: { type: 'string' }, level: LEVEL, configured: LEVEL } },
     },
-    silent: { type: 'array', items: { type: 'object' }, description: 'nodes that did not answer, and why' },
+    silent: { type: 'array', items: { type: 'object' }, description: 'Nodes that did not respond, with the error.' },
   },
 }
 const DRAIN: Schema = {
@@ -20,34 +20,34 @@ const DRAIN: Schema = {
     node: { type: 'string' },
     id: { type: 'string' },
     draining: { type: 'boolean' },
-    connections: { type: 'integer', description: 'clients that are still there' },
-    leaders: { type: 'integer', description: 'ranges that it leads and another node could' },
+    connections: { type: 'integer', description: 'Clients still connected to the node.' },
+    leaders: { type: 'integer', description: 'Ranges that the node still leads and could hand over.' },
     quorumAtRisk: {
       type: 'array',
       items: { type: 'string' },
-      description: 'ranges (at most 10) that lose their quorum if this node and all other drained nodes stop',
+      description: 'Ranges (at most 10) that lose their quorum if this node and all other drained nodes stop.',
     },
   },
 }
 
-/** Upkeep of nodes, over HTTP. */
+/** Routes for node maintenance: log levels and draining. */
 export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
   const log = { path: '/log-level', tag: 'cluster', result: LEVELS } as const
   const node = { path: '/drain/:node', tag: 'cluster', result: DRAIN } as const
   return [
     {
-      ...{ ...log, method: 'GET', role: 'read', summary: 'Tells how much each node writes to its log.' },
+      ...{ ...log, method: 'GET', role: 'read', summary: 'Shows the log level of each node.' },
       answer: () => levels.list(),
     },
     {
       ...{ ...log, method: 'PUT', role: 'operate' },
-      summary: 'Changes that at once, of one node or all, until their next start.',
+      summary: 'Sets the log level of one node or all nodes, until they restart.',
       body: {
         type: 'object',
         required: ['level'],
         properties: {
-          level: { enum: [...LOG_LEVELS, null], description: 'null: as configured' },
-          node: { type: 'string', description: 'name or id; absent: all nodes' },
+          level: { enum: [...LOG_LEVELS, null], description: 'null restores the configured level.' },
+          node: { type: 'string', description: 'Node name or id (default: all nodes).' },
         },
       },
       answer: ({ body }) => {
@@ -56,22 +56,32 @@ export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       },
     },
     {
-      ...{ ...node, method: 'GET', role: 'read', summary: 'Tells what a node still has of clients and leaders.' },
+      ...{
+        ...node,
+        method: 'GET',
+        role: 'read',
+        summary: 'Shows the drain progress of a node: its remaining clients and range leaderships.',
+      },
       answer: ({ params }) => drain.info(params.node!),
     },
     {
       ...{ ...node, method: 'POST', role: 'operate' },
-      summary: 'Hands over what a node leads and sends its clients to others, before maintenance.',
+      summary: 'Drains a node for maintenance: transfers its range leaderships and moves its clients to other nodes.',
       body: {
         type: 'object',
-        properties: { perSecond: { type: 'integer', minimum: 1, description: 'clients that are sent away a second' } },
+        properties: { perSecond: { type: 'integer', minimum: 1, description: 'Clients to disconnect per second.' } },
       },
       answer: ({ params, body }) => {
         return drain.begin(params.node!, (body as { perSecond?: number } | null)?.perSecond ?? null)
       },
     },
     {
-      ...{ ...node, method: 'DELETE', role: 'operate', summary: 'Has a node that was drained serve clients again.' },
+      ...{
+        ...node,
+        method: 'DELETE',
+        role: 'operate',
+        summary: 'Cancels a drain, so that the node accepts clients again.',
+      },
       answer: ({ params }) => drain.cancel(params.node!),
     },
   ]

@@ -4,23 +4,23 @@ import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
 
-/** Messages of one batch. */
+/** Maximum messages in one batch. */
 const BATCH_MAX = 1_000
 
 export const tenantOf = ({ params }: ApiRequest) => params.tenant as TenantId
 export const isTrue = (text: unknown) => text === true || text === 'true'
 
 const PUBLISHED = {
-  reasonCode: { type: 'integer', description: 'as in a PUBACK: 0, or 16 where nobody has subscribed' },
+  reasonCode: { type: 'integer', description: 'The PUBACK reason code: 0, or 16 if no subscriber matched.' },
   reason: { type: 'string' },
 } as const
 const OUTCOME = {
   ...PUBLISHED,
-  error: { type: 'string', description: 'where it was not published: why' },
+  error: { type: 'string', description: 'Why the message was not published. Absent on success.' },
   code: { type: 'string' },
 } as const
 
-/** Publishing, and messages as they come. */
+/** Routes for publishing messages and for subscribing over server-sent events. */
 export function publishRoutes(
   publisher: Pick<Publisher, 'publish' | 'publishAll'>,
   live: LiveMessages,
@@ -30,14 +30,14 @@ export function publishRoutes(
   return [
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish', bodyBytesMax },
-      summary: 'Publishes a message; answers when it is stored wherever it must be.',
+      summary: 'Publishes a message. At QoS 1 and 2, responds once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', properties: PUBLISHED },
       answer: (request) => publisher.publish(tenantOf(request), request.body as GivenMessage),
     },
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish/batch', bodyBytesMax },
-      summary: 'Publishes up to 1,000 messages in their order; tells what became of each.',
+      summary: 'Publishes up to 1,000 messages in order and returns a result for each.',
       body: {
         type: 'object',
         required: ['messages'],
@@ -47,7 +47,7 @@ export function publishRoutes(
       result: {
         type: 'object',
         properties: {
-          failed: { type: 'integer', description: 'how many were not published' },
+          failed: { type: 'integer', description: 'Number of messages that were not published.' },
           outcomes: { type: 'array', items: { type: 'object', properties: OUTCOME } },
         },
       },
@@ -59,14 +59,13 @@ export function publishRoutes(
     },
     {
       ...{ ...place, method: 'GET', path: '/tenants/:tenant/messages' },
-      summary:
-        'Tells messages as they are published, on whichever node, by server-sent events: message, retained, and dropped where the reader is too slow.',
+      summary: 'Streams matching messages from the whole cluster as server-sent events.',
       query: {
         filter: {
           anyOf: [{ type: 'string' }, { type: 'array', items: { type: 'string' } }],
-          description: 'topic filter; may be repeated',
+          description: 'Topic filter. May be repeated.',
         },
-        retained: { type: 'boolean', default: false, description: 'true: what is retained comes first' },
+        retained: { type: 'boolean', default: false, description: 'Send the matching retained messages first.' },
       },
       needs: ['filter'],
       stream: (request, sink) => {

@@ -10,7 +10,7 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 import { gateRoutes } from './feature-gates.ts'
 
-/** Parts of the operator's side of the ranges. */
+/** The admin services behind the range routes. */
 export interface Desk {
   gather: Gather
   steering: Steering
@@ -18,17 +18,17 @@ export interface Desk {
   departure: Departure
   gates: Gates
   names: Names
-  /** Of all nodes, as this one hears. */
+  /** Returns the stores of all nodes, from this node's view of the cluster. */
   stores(): StoreInfo[]
 }
 
 const limitSchema = { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: PAGE_MAX } as const
-const actSchema = {
+const operationSchema = {
   type: 'object',
   properties: {
-    at: { type: 'string', description: 'split: a key in hexadecimal, or "middle"' },
-    from: { type: 'string', description: 'move: name or id of the node that gives the replica up' },
-    to: { type: 'string', description: 'transfer, move: name or id of the node that gets it' },
+    at: { type: 'string', description: 'For split: a key in hexadecimal, or "middle".' },
+    from: { type: 'string', description: 'For move: name or id of the source node.' },
+    to: { type: 'string', description: 'For transfer and move: name or id of the target node.' },
   },
 } as const
 
@@ -37,15 +37,15 @@ const storeSchema: Schema = {
   properties: {
     ...{ node: { type: 'string' }, id: { type: 'string' }, zone: { type: ['string', 'null'] } },
     ...{ alive: { type: 'boolean' }, draining: { type: 'boolean' }, decommissioning: { type: 'boolean' } },
-    full: { type: 'boolean', description: 'too little space to go on' },
-    freeBytes: { type: ['integer', 'null'], description: 'of its disk; null: it does not tell' },
-    sizeBytes: { type: 'integer', description: 'of the ranges that it holds, about' },
-    replicas: { type: 'integer', description: 'ranges that it holds' },
-    leaders: { type: 'integer', description: 'those of them that it leads' },
+    full: { type: 'boolean', description: 'The disk is almost full, so the store rejects writes.' },
+    freeBytes: { type: ['integer', 'null'], description: 'Free disk space, or null if not reported.' },
+    sizeBytes: { type: 'integer', description: "Approximate size of the store's replicas." },
+    replicas: { type: 'integer', description: 'Number of replicas on the store.' },
+    leaders: { type: 'integer', description: 'Number of ranges that the store leads.' },
   },
 }
 
-/** What operators see and do of ranges, over HTTP. */
+/** Routes for ranges, stores, decommissioning, balancers and feature gates. */
 export function rangeRoutes({ gather, steering, byHand, departure, gates, names, stores }: Desk): ApiRoute[] {
   const ranges = { tag: 'ranges', role: 'read' } as const
   const nodes = { tag: 'cluster', path: '/decommission/:node' } as const
@@ -53,7 +53,7 @@ export function rangeRoutes({ gather, steering, byHand, departure, gates, names,
   return [
     {
       ...ranges,
-      ...{ method: 'GET', path: '/ranges', summary: 'Lists ranges with their replicas, as all nodes tell them.' },
+      ...{ method: 'GET', path: '/ranges', summary: 'Lists ranges with their replicas.' },
       query: {
         service: { type: 'string', enum: ['cluster', ...STATEFUL_ROLES] },
         after: { type: 'string' },
@@ -66,48 +66,63 @@ export function rangeRoutes({ gather, steering, byHand, departure, gates, names,
       ...{
         method: 'GET',
         path: '/ranges/:id',
-        summary: 'Says of one range who leads, who lags, why, and what is next.',
+        summary: "Shows a range's leader, the lag of its replicas, and what the balancers will do next.",
       },
       answer: ({ params }) => gather.explain(params.id!),
     },
     {
       ...{ method: 'POST', path: '/ranges/:id/:act', role: 'admin', tag: 'ranges' },
-      summary: 'Splits, transfers, moves or merges a range by hand.',
-      body: actSchema,
-      answer: ({ params, body }) => byHand.act(params.id!, actOf(params.act!, body, names)),
+      summary: 'Runs a manual operation on a range: `act` is split, transfer, move or merge.',
+      body: operationSchema,
+      answer: ({ params, body }) => byHand.act(params.id!, parseOperation(params.act!, body, names)),
     },
     {
       ...{ ...ranges, method: 'GET', path: '/stores' },
-      summary: 'Lists what the store of each node holds, and how much room it has.',
+      summary: "Lists each node's store with its replica count, size and free disk space.",
       result: { type: 'object', properties: { stores: { type: 'array', items: storeSchema } } },
       answer: () => ({ stores: stores() }),
     },
     {
-      ...{ ...nodes, method: 'GET', role: 'read', summary: 'How far a node is with giving its replicas away.' },
+      ...{
+        ...nodes,
+        method: 'GET',
+        role: 'read',
+        summary: "Shows the progress of a node's decommission, or what starting one would involve.",
+      },
       answer: ({ params }) => departure.info(params.node!),
     },
     {
-      ...{ ...nodes, method: 'POST', role: 'admin', summary: 'Frees a node of its replicas, then ends it for ever.' },
+      ...{
+        ...nodes,
+        method: 'POST',
+        role: 'admin',
+        summary: 'Moves all replicas off a node and removes it from the cluster permanently.',
+      },
       body: { type: 'object', properties: { yes: { type: 'boolean' } } },
       answer: ({ params, body }) => departure.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
     },
     {
-      ...{ ...nodes, method: 'DELETE', role: 'admin', summary: 'Takes a decommission back that has not ended.' },
+      ...{ ...nodes, method: 'DELETE', role: 'admin', summary: 'Cancels a decommission that has not finished.' },
       answer: ({ params }) => departure.cancel(params.node!),
     },
     {
       ...{ method: 'GET', path: '/balancers', role: 'read', tag: 'balancers' },
-      summary: 'Lists the balancers, what they would do now, and the rules in force.',
+      summary: 'Lists the balancers, their planned actions and the effective rules.',
       answer: () => steering.list(),
     },
     {
-      ...{ ...balancers, method: 'PUT', path: '/balancers/rules/:name', summary: 'Sets a rule, in the whole cluster.' },
+      ...{
+        ...balancers,
+        method: 'PUT',
+        path: '/balancers/rules/:name',
+        summary: 'Sets a balancer rule for the whole cluster.',
+      },
       body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
       answer: (request) => setRule(steering, request),
     },
     {
       ...{ ...balancers, method: 'DELETE', path: '/balancers/rules/:name' },
-      summary: 'Takes a rule back to what the configuration says.',
+      summary: 'Resets a balancer rule to its configured or default value.',
       answer: ({ params }) => steering.unset(params.name!),
     },
     ...gateRoutes(gates),
@@ -133,8 +148,8 @@ function setRule(steering: Steering, { params, body }: ApiRequest) {
   return steering.set(params.name!, String(value))
 }
 
-/** Nodes are given by name or id. */
-function actOf(type: string, body: unknown, names: Names): Act {
+/** Parses a range operation from the request. Nodes may be given by name or id. */
+function parseOperation(type: string, body: unknown, names: Names): Act {
   const { at, to, from } = (body ?? {}) as Record<string, unknown>
   const node = (name: string, value: unknown) => {
     if (typeof value === 'string') return names.find(value)
@@ -152,6 +167,6 @@ function actOf(type: string, body: unknown, names: Names): Act {
     case 'merge':
       return { type }
     default:
-      throw new BrokerError('NOT_FOUND', `A range knows no "${type}": there are split, transfer, move and merge`)
+      throw new BrokerError('NOT_FOUND', `Unknown range operation "${type}": use split, transfer, move or merge`)
   }
 }

@@ -2,29 +2,32 @@ import type { Rebalance, RebalanceWish } from '../../admin/rebalance/rebalance.t
 import { BrokerError } from '../../base/errors.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
 
-const WISH = {
-  spreadPercent: { type: 'number', description: 'how far above the mean a node must be' },
-  perSecond: { type: 'number', description: 'connections that each such node ends a second' },
+const PARAMETERS = {
+  spreadPercent: {
+    type: 'number',
+    description: 'Only nodes more than this percentage above the mean connection count move clients.',
+  },
+  perSecond: { type: 'number', description: 'Connections that each such node closes per second.' },
 } as const
 
-/** Evening out connections, over HTTP. */
+/** Routes for rebalancing client connections between nodes. */
 export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   const place = { path: '/rebalance', tag: 'cluster' } as const
   return [
     {
       ...{ ...place, method: 'GET', role: 'read' },
-      summary: 'Tells how many connections each node has, and would send elsewhere.',
-      query: WISH,
-      answer: ({ query }) => rebalance.info(wishOf(numbersIn(query))),
+      summary: "Shows each node's connection count and how many connections a rebalance would move.",
+      query: PARAMETERS,
+      answer: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
     },
     {
       ...{ ...place, method: 'POST', role: 'operate' },
-      summary: 'Sends clients of nodes with too many connections to the others.',
-      body: { type: 'object', properties: WISH },
-      answer: ({ body }) => rebalance.begin(wishOf(body)),
+      summary: 'Starts moving clients from nodes with too many connections to the other nodes.',
+      body: { type: 'object', properties: PARAMETERS },
+      answer: ({ body }) => rebalance.begin(parseParameters(body)),
     },
     {
-      ...{ ...place, method: 'DELETE', role: 'operate', summary: 'Ends that: no client is sent elsewhere any more.' },
+      ...{ ...place, method: 'DELETE', role: 'operate', summary: 'Cancels a running rebalance.' },
       answer: () => rebalance.cancel(),
     },
   ]
@@ -35,7 +38,7 @@ function numbersIn({ spreadPercent, perSecond }: ApiRequest['query']): object {
   return { spreadPercent: number(spreadPercent), perSecond: number(perSecond) }
 }
 
-function wishOf(given: unknown): RebalanceWish {
+function parseParameters(given: unknown): RebalanceWish {
   const { spreadPercent, perSecond } = (given ?? {}) as Record<string, unknown>
   const number = (name: string, value: unknown) => {
     if (value === undefined || value === null) return null

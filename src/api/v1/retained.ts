@@ -5,18 +5,19 @@ import type { ApiRequest, ApiRoute } from '../index.ts'
 import { isTrue, tenantOf } from './messages.ts'
 
 const PAGE = {
-  filter: { type: 'string', default: '#', description: 'topic filter; # leaves out topics that begin with $' },
-  after: { type: 'string', description: 'next of the page before' },
+  filter: { type: 'string', default: '#', description: 'Topic filter. # does not match topics that start with $.' },
+  after: { type: 'string', description: 'The `next` cursor of the previous page.' },
   limit: { type: 'integer', minimum: 1, maximum: PAGE_MESSAGES_MAX, default: 100 },
 } as const
 const TOPIC = { topic: MESSAGE.properties.topic } as const
 const NEXT = {
   type: ['string', 'null'],
-  description: 'null after the last page; a page may have fewer than limit, or none, and a next one',
+  description:
+    'Cursor for the next page, or null after the last. A page may be short or empty and still have a next one.',
 } as const
-const CLEARED = { type: 'integer', description: 'messages that are gone' } as const
+const CLEARED = { type: 'integer', description: 'Number of messages deleted.' } as const
 
-/** Retained messages: whoever may publish could change them as well by publishing. */
+/** Routes for retained messages. Changes need only the role `publish`, since publishing can make the same changes. */
 export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRoute[] {
   const place = { tag: 'messages', role: 'publish' } as const
   const all = { ...place, path: '/tenants/:tenant/retained' } as const
@@ -24,49 +25,52 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
   return [
     {
       ...{ ...all, method: 'GET', role: 'read' },
-      summary: 'Lists retained messages in the order of topics; payloads only for those who may publish.',
-      query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'with payloads and properties' } },
-      result: { type: 'object', properties: { messages: { type: 'array', items: SHOWN }, next: NEXT } },
+      summary: 'Lists retained messages in topic order. Payloads require the role `publish`.',
+      query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
+      result: { type: 'object', properties: { messages: { type: 'array', items: RETAINED_MESSAGE }, next: NEXT } },
       answer: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
     },
     {
       ...{ ...all, method: 'DELETE' },
-      summary: 'Clears retained messages of a filter, one page of them.',
-      query: { ...PAGE, filter: { type: 'string', description: 'topic filter' } },
+      summary: 'Deletes one page of the retained messages that match a filter.',
+      query: { ...PAGE, filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
       result: { type: 'object', properties: { cleared: CLEARED, next: NEXT } },
       answer: (request) => {
         if (request.query.filter !== undefined) return retained.clearMatching(tenantOf(request), pageOf(request))
-        throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell what to clear: give ?filter= (%23 stands for all)')
+        throw new BrokerError(
+          'INVALID_ARGUMENT',
+          'The query parameter "filter" is required (use ?filter=%23 to delete all)',
+        )
       },
     },
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/retained/expire' },
-      summary: 'Clears all retained messages that were set longer ago.',
+      summary: 'Deletes all retained messages older than the given age.',
       body: {
         type: 'object',
         required: ['olderThanSeconds'],
         additionalProperties: false,
-        properties: { olderThanSeconds: { type: 'integer', minimum: 0, description: '0: all' } },
+        properties: { olderThanSeconds: { type: 'integer', minimum: 0, description: 'Minimum age. 0 deletes all.' } },
       },
       result: { type: 'object', properties: { cleared: CLEARED } },
       answer: (request) =>
         retained.expire(tenantOf(request), (request.body as { olderThanSeconds: number }).olderThanSeconds),
     },
     {
-      ...{ ...one, method: 'GET', summary: 'Shows the retained message of a topic.', result: SHOWN },
+      ...{ ...one, method: 'GET', summary: 'Shows the retained message of a topic.', result: RETAINED_MESSAGE },
       ...{ query: TOPIC, needs: ['topic'] },
       answer: (request) => retained.get(tenantOf(request), topicOf(request)),
     },
     {
       ...{ ...one, method: 'PUT', bodyBytesMax },
-      summary: 'Retains a message for later subscribers; those that are there are told nothing. Empty: it is cleared.',
+      summary: 'Sets a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
       result: { type: 'object', properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } } },
       answer: (request) => retained.set(tenantOf(request), request.body as GivenMessage),
     },
     {
-      ...{ ...one, method: 'DELETE', summary: 'Clears the retained message of a topic.' },
+      ...{ ...one, method: 'DELETE', summary: 'Deletes the retained message of a topic.' },
       ...{ query: TOPIC, needs: ['topic'] },
       result: { type: 'object', properties: { cleared: CLEARED } },
       answer: (request) => retained.clear(tenantOf(request), topicOf(request)),
@@ -74,18 +78,18 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
   ]
 }
 
-const SHOWN = {
+const RETAINED_MESSAGE = {
   type: 'object',
   properties: {
     ...MESSAGE.properties,
-    bytes: { type: 'integer', description: 'of the payload' },
-    time: { type: 'string', format: 'date-time', description: 'when the broker accepted it' },
+    bytes: { type: 'integer', description: 'Payload size.' },
+    time: { type: 'string', format: 'date-time', description: 'When the broker accepted the message.' },
   },
 } as const
 
 function topicOf({ query }: ApiRequest): string {
   if (query.topic !== undefined) return query.topic
-  throw new BrokerError('INVALID_ARGUMENT', 'Cannot tell whose retained message is meant: give ?topic=')
+  throw new BrokerError('INVALID_ARGUMENT', 'The query parameter "topic" is required')
 }
 
 function pageOf({ query }: ApiRequest): RetainedQuery {
@@ -98,6 +102,6 @@ function withPayload({ query, caller }: ApiRequest): boolean {
   if (caller.role !== 'read') return true
   throw new BrokerError(
     'NOT_AUTHORIZED',
-    'Cannot show payloads: the token has the role "read", and "publish" is needed',
+    'Cannot show payloads: this requires the role "publish", but the token has the role "read"',
   )
 }

@@ -1,4 +1,4 @@
-/** The answers about sessions, as the description of the API has them. */
+/** Response schemas of the session routes, for the OpenAPI document. */
 import type { Schema } from '../index.ts'
 
 type Type = 'string' | 'integer' | 'boolean'
@@ -10,23 +10,23 @@ const list = (items: Schema): Schema => ({ type: 'array', items })
 
 const TEXT = field('string')
 const COUNT = field('integer')
-const NEXT = orNull('string', '`after` of the next page; null: this is the last one')
+const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
 const SILENT = {
   ...list(object({ node: TEXT, error: TEXT })),
-  description: 'nodes that did not answer: their part is missing',
+  description: 'Nodes that did not respond. Their data is missing from the result.',
 }
 const QUEUED = {
-  queuedMessages: orNull('integer', 'what waits for it; null: not to be known now'),
-  queuedBytes: orNull('integer', 'their bytes'),
+  queuedMessages: orNull('integer', 'Messages queued for the receiver, or null if currently unknown.'),
+  queuedBytes: orNull('integer', 'Size of the queued messages, or null if currently unknown.'),
 }
 
 export const TENANTS = object({
   tenants: list(
     object({
       ...{ tenant: TEXT, connections: COUNT },
-      sessions: field('integer', 'stored ones, connected or not'),
-      retained: field('integer', 'messages'),
-      configured: field('boolean', 'it has settings of its own, from a configuration or from operators'),
+      sessions: field('integer', 'Persistent sessions, online or offline.'),
+      retained: field('integer', 'Retained messages.'),
+      configured: field('boolean', 'The tenant has its own settings, from a configuration file or the API.'),
     }),
   ),
   ...{ next: NEXT, silent: SILENT },
@@ -34,53 +34,78 @@ export const TENANTS = object({
 
 export const SESSION = object({
   ...{ client: TEXT, state: { enum: ['online', 'offline'] } },
-  node: orNull('string', 'that it is connected to'),
+  node: orNull('string', 'The node that the client is connected to.'),
   ...{ user: TEXT, address: TEXT, protocol: { enum: ['3.1', '3.1.1', '5.0'] } },
-  connectedAt: orNull('string', 'ISO 8601; null: not now, or its node does not tell'),
-  disconnectedAt: orNull('string', 'ISO 8601; null: it is connected'),
-  persistent: field('boolean', 'its subscriptions and queue outlive the connection'),
-  keepAliveSeconds: orNull('integer', '0 = none'),
-  expirySeconds: field('integer', '0 = it ends with the connection; 4294967295 = never'),
+  connectedAt: orNull('string', 'ISO 8601. null if the client is offline or its node does not respond.'),
+  disconnectedAt: orNull('string', 'ISO 8601. null while the client is connected.'),
+  persistent: field('boolean', 'The subscriptions and queue outlive the connection.'),
+  keepAliveSeconds: orNull('integer', '0 means no keep-alive.'),
+  expirySeconds: field(
+    'integer',
+    '0 means that the session ends with the connection, 4294967295 that it never expires.',
+  ),
   ...{ subscriptions: COUNT, ...QUEUED },
-  inFlight: orNull('integer', 'sent and not acknowledged to the end'),
-  bytesIn: orNull('integer', 'since it connected'),
-  bytesOut: orNull('integer', 'since it connected'),
-  lost: orNull('integer', 'messages given up since then, because it was too slow or they too large for it'),
+  inFlight: orNull('integer', 'Messages sent to the client and not fully acknowledged.'),
+  bytesIn: orNull('integer', 'Bytes received on the current connection.'),
+  bytesOut: orNull('integer', 'Bytes sent on the current connection.'),
+  lost: orNull(
+    'integer',
+    'Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.',
+  ),
 })
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })
 export const ENDED = object({
   client: TEXT,
-  disconnected: field('boolean', 'a connection was ended'),
-  removed: field('boolean', 'a stored session is gone, with its queue and subscriptions'),
+  disconnected: field('boolean', 'A connection was closed.'),
+  removed: field('boolean', 'A persistent session was deleted, with its queue and subscriptions.'),
 })
-export const EXPIRED = object({ expired: field('integer', 'sessions that were ended'), next: NEXT })
+export const EXPIRED = object({ expired: field('integer', 'Number of sessions deleted.'), next: NEXT })
 
 export const SUBSCRIPTION = object({
-  filter: field('string', 'with $share/... where it is shared'),
-  qos: field('integer', 'as it was granted'),
-  ...{ noLocal: field('boolean'), retainAsPublished: field('boolean'), subscriptionId: field('integer', '0 = none') },
+  filter: field('string', 'Includes the $share/... prefix of a shared subscription.'),
+  qos: field('integer', 'The granted QoS.'),
+  ...{
+    noLocal: field('boolean'),
+    retainAsPublished: field('boolean'),
+    subscriptionId: field('integer', '0 means none.'),
+  },
 })
 export const SUBSCRIPTIONS = object({ subscriptions: list(SUBSCRIPTION), next: NEXT })
 export const UNSUBSCRIBED = object({ filter: TEXT })
 
 const QUEUE = {
   ...QUEUED,
-  range: orNull('string', 'that holds the queue'),
-  leader: orNull('string', 'the node that leads it'),
+  range: orNull('string', 'The range that stores the queue.'),
+  leader: orNull('string', 'The node that leads that range.'),
 }
 const receiver = (kind: string, properties: Schema) => object({ kind: { const: kind }, filter: TEXT, ...properties })
-const MEMBERS = object({ node: orNull('string', 'null: the stored ones'), members: orNull('integer', 'how many') })
+const MEMBERS = object({
+  node: orNull('string', 'null for the members with persistent sessions.'),
+  members: orNull('integer', 'Number of members.'),
+})
 const RECEIVERS = [
-  receiver('clients', { node: TEXT, total: orNull('integer', '`clients` has the first of them'), clients: list(TEXT) }),
-  receiver('session', { qos: COUNT, client: TEXT, node: orNull('string', 'that it is connected to'), ...QUEUE }),
+  receiver('clients', {
+    node: TEXT,
+    total: orNull('integer', 'Number of matching clients. `clients` lists only the first few.'),
+    clients: list(TEXT),
+  }),
+  receiver('session', {
+    qos: COUNT,
+    client: TEXT,
+    node: orNull('string', 'The node that the client is connected to.'),
+    ...QUEUE,
+  }),
   receiver('group', { group: TEXT, ordered: field('boolean'), members: list(MEMBERS), ...QUEUE }),
   receiver('plugin', { broker: TEXT, receiver: TEXT }),
 ]
 export const EXPLANATION = object({
   topic: TEXT,
-  node: field('string', 'whose table of routes was looked at'),
-  complete: field('boolean', 'false: subscriptions may be missing, and QoS 1 and 2 wait'),
+  node: field('string', 'The node whose route table was used.'),
+  complete: field(
+    'boolean',
+    'If false, the node has no match lease: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
+  ),
   receivers: list({ anyOf: RECEIVERS }),
-  more: field('integer', 'receivers that are not shown'),
+  more: field('integer', 'Number of receivers omitted from the list.'),
   silent: SILENT,
 })

@@ -20,23 +20,27 @@ import {
 
 const PAGE_DEFAULT = 100
 
-/** The query of a list. */
+/** The query parameters for paging. */
 export const PAGE = {
-  after: { type: 'string', description: '`next` of the page before' },
+  after: { type: 'string', description: 'The `next` cursor of the previous page.' },
   limit: { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT },
 } as const
 const LIST_QUERY = {
   ...PAGE,
   state: { type: 'string', enum: ['online', 'offline'] },
-  prefix: { type: 'string', description: 'what client ids begin with' },
-  node: { type: 'string', description: 'name or id of the node that clients are connected to' },
+  prefix: { type: 'string', description: 'Only client ids that start with this prefix.' },
+  node: { type: 'string', description: 'Only clients connected to this node (name or id).' },
 } as const
 const END_QUERY = {
-  remove: { type: 'boolean', description: 'ends the stored session too, with its queue and subscriptions' },
-  reference: { type: 'string', maxLength: 256, description: 'another server, told to MQTT 5 clients (0x9C)' },
-  permanent: { type: 'boolean', description: 'the other server is to be used from now on (0x9D)' },
+  remove: { type: 'boolean', description: 'Also delete the persistent session, with its queue and subscriptions.' },
+  reference: {
+    type: 'string',
+    maxLength: 256,
+    description: 'Server Reference to send to an MQTT 5 client, with reason code 0x9C (Use another server).',
+  },
+  permanent: { type: 'boolean', description: 'Send reason code 0x9D (Server moved) instead of 0x9C.' },
 } as const
-const WISH: Schema = {
+const SUBSCRIBE_BODY: Schema = {
   type: 'object',
   required: ['filter'],
   properties: {
@@ -44,20 +48,26 @@ const WISH: Schema = {
     qos: { type: 'integer', minimum: 0, maximum: 2, default: 0 },
     noLocal: { type: 'boolean', default: false },
     retainAsPublished: { type: 'boolean', default: false },
-    retainHandling: { type: 'integer', minimum: 0, maximum: 2, default: 0, description: '2: no retained messages' },
-    subscriptionId: { type: 'integer', minimum: 0, maximum: 268_435_455, default: 0, description: '0 = none' },
+    retainHandling: {
+      type: 'integer',
+      minimum: 0,
+      maximum: 2,
+      default: 0,
+      description: '2 sends no retained messages.',
+    },
+    subscriptionId: { type: 'integer', minimum: 0, maximum: 268_435_455, default: 0, description: '0 means none.' },
   },
 }
 const EXPIRE: Schema = {
   type: 'object',
   required: ['idleSeconds'],
   properties: {
-    idleSeconds: { type: 'integer', minimum: 0, description: 'for so long nobody was connected' },
-    after: { type: 'string', description: '`next` of the answer before' },
+    idleSeconds: { type: 'integer', minimum: 0, description: 'Minimum time since the client disconnected.' },
+    after: { type: 'string', description: 'The `next` cursor of the previous response.' },
   },
 }
 
-/** What operators see and do of clients, over HTTP. */
+/** Routes for sessions and their subscriptions. */
 export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscriptions): ApiRoute[] {
   const path = '/tenants/:tenant/sessions'
   const one = `${path}/:client`
@@ -66,33 +76,33 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
   return [
     {
       ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY, result: SESSIONS },
-      summary: 'Pages through the sessions of all nodes, connected and stored ones, in the order of their client ids.',
+      summary: "Lists a tenant's online and offline sessions, ordered by client id.",
       answer: ({ params, query }) => {
         const { prefix = '', node = null } = query
         const state = (query.state ?? null) as SessionQuery['state']
-        if (state === 'offline' && node !== null) throw invalid('node', 'left out: who is offline is at no node')
+        if (state === 'offline' && node !== null)
+          throw invalid('node', 'omitted with state=offline, because offline clients have no node')
         return sessions.list(tenantOf(params), { ...pageOf(query), state, prefix, node })
       },
     },
     {
       ...{ method: 'POST', path: `${path}/expire`, role: 'operate', tag, body: EXPIRE, result: EXPIRED },
-      summary:
-        'Ends stored sessions whose clients have been away for long: some thousand a call, until `next` is null.',
+      summary: 'Deletes persistent sessions that have been offline for a given time. Repeat until `next` is null.',
       answer: ({ params, body }) => {
         const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
         return sessions.expire(tenantOf(params), { idleSeconds, after })
       },
     },
     {
-      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Tells of one session.' },
+      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Shows one session.' },
       answer: ({ params }) => sessions.one(tenantOf(params), params.client!),
     },
     {
       ...{ method: 'DELETE', path: one, role: 'operate', tag, query: END_QUERY, result: ENDED },
-      summary: "Ends a client's connection; what is stored of its session stays, unless it is to be removed.",
+      summary: 'Disconnects a client. With `remove=true`, also deletes its persistent session.',
       answer: ({ params, query }) => {
         const remove = query.remove === 'true'
-        return sessions.end(tenantOf(params), params.client!, { remove, elsewhere: elsewhereOf(query) })
+        return sessions.end(tenantOf(params), params.client!, { remove, elsewhere: parseRedirect(query) })
       },
     },
     {
@@ -101,14 +111,14 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
       answer: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
     },
     {
-      ...{ method: 'POST', path: filters, role: 'operate', tag, body: WISH, result: SUBSCRIPTION },
-      summary: 'Subscribes a client, connected or not, as if it had asked for it.',
-      answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, wishOf(body)),
+      ...{ method: 'POST', path: filters, role: 'operate', tag, body: SUBSCRIBE_BODY, result: SUBSCRIPTION },
+      summary: 'Adds a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
+      answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
     },
     {
       ...{ method: 'DELETE', path: filters, role: 'operate', tag, result: UNSUBSCRIBED },
       ...{ query: { filter: { type: 'string' } }, needs: ['filter'] },
-      summary: 'Takes a subscription of a client back.',
+      summary: 'Removes a subscription from a session.',
       answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
     },
   ]
@@ -117,8 +127,7 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
 export function tenantsRoute(tenants: TenantLister): ApiRoute {
   return {
     ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE, result: TENANTS },
-    summary:
-      'Pages through the tenants that have clients, stored sessions, retained messages or settings of their own.',
+    summary: 'Lists the tenants that have clients, persistent sessions, retained messages or their own settings.',
     answer: ({ query }) => tenants.list(pageOf(query)),
   }
 }
@@ -131,13 +140,13 @@ export function pageOf({ after = '', limit = String(PAGE_DEFAULT) }: ApiRequest[
   return { after, limit: Number(limit) }
 }
 
-function elsewhereOf({ reference, permanent }: ApiRequest['query']): Elsewhere | null {
+function parseRedirect({ reference, permanent }: ApiRequest['query']): Elsewhere | null {
   if (reference !== undefined) return { reference, permanent: permanent === 'true' }
   if (permanent === 'true') throw invalid('permanent', 'given with "reference"')
   return null
 }
 
-function wishOf(body: unknown): SubscribeWish {
+function parseSubscribe(body: unknown): SubscribeWish {
   const defaults = { qos: 0, noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
   const wish = { ...defaults, ...(body as Partial<SubscribeWish>) }
   return { ...wish, filter: filterOf(wish.filter) }

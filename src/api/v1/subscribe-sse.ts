@@ -8,17 +8,17 @@ import { type LocalTable, Watcher } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import type { EventSink } from '../index.ts'
 
-/** Filters of one reader. */
+/** Maximum topic filters per stream. */
 const FILTERS_MAX = 64
 /**
- * Messages that one reader gets in a second, one of more than 4 KiB counted once for each 4 KiB: more than anybody looks
- * at, and a twentieth of a core. Who needs all of them is a client.
+ * Maximum messages per second on one stream. A message above 4 KiB counts once per 4 KiB. This rate costs about 5 % of
+ * a core. A consumer that needs every message should use MQTT.
  */
 const PER_SECOND_MAX = 5_000
-const SHARE_BYTES = 4096
-/** A page of retained messages: the reader takes it before the next is read. */
+const COST_UNIT_BYTES = 4096
+/** Page size for retained messages. The next page is read only after the client has consumed this one. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
-/** Topics of live messages that are remembered while retained ones are told. */
+/** Maximum topics whose latest live message is tracked while retained messages are being sent. */
 const LIVE_TOPICS_MAX = 10_000
 
 const OPTIONS = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
@@ -27,21 +27,21 @@ export interface LiveParts {
   table: LocalTable
   retain: Retain
   clock: Clock
-  /** Null: messages of all nodes come to this one. Else it has no clients, and these have. */
+  /** Null if this node has the `mqtt` role. Otherwise it cannot subscribe, and this lists the nodes that can. */
   elsewhere: (() => readonly { name: string }[]) | null
 }
 
-/** What a reader asks for. */
+/** The parameters of a message stream. */
 export interface LiveRequest {
   filters: readonly string[]
-  /** The retained messages too, first of all. */
+  /** Whether to send the matching retained messages first. */
   retained: boolean
 }
 
 /**
- * Messages as they are published, on whichever node, told to one reader as events: `message`, and `retained` for what was
- * there before. The reader is a subscriber like any other, but nobody waits for it: what it does not take in time is
- * dropped, whatever its QoS, and `dropped` tells it how many.
+ * Streams messages from the whole cluster to an HTTP client, as `message` and `retained` events. The stream is an
+ * ordinary subscriber, except that publishers never wait for it. Messages that it cannot take in time are dropped at
+ * any QoS, and a `dropped` event reports the count.
  */
 export class LiveMessages {
   readonly #parts: LiveParts
@@ -50,32 +50,32 @@ export class LiveMessages {
     this.#parts = parts
   }
 
-  /** Resolves once each message that is published from now on comes; what it gives ends that. */
+  /** Resolves once the subscriptions are active on all nodes, with a function that unsubscribes. */
   async open(tenant: TenantId, { filters, retained }: LiveRequest, sink: EventSink): Promise<() => void> {
     const distinct = [...new Set(filters)]
     checkFilters(distinct)
     const { table, clock, elsewhere } = this.#parts
     if (elsewhere !== null) {
       const names = elsewhere().map(({ name }) => name)
-      const others = names.length === 0 ? 'one with the role "mqtt"' : names.slice(0, 5).join(' or ')
-      throw new BrokerError('UNAVAILABLE', `Cannot read messages here: no clients come to this node; ask ${others}`)
+      const others = names.length === 0 ? 'a node with the role "mqtt"' : names.slice(0, 5).join(' or ')
+      throw new BrokerError('UNAVAILABLE', `Cannot stream messages: this node serves no MQTT clients; use ${others}`)
     }
     const reader = new Reader(clock, sink, retained)
-    const leave = () => {
+    const unsubscribe = () => {
       reader.gone = true
       for (const filter of distinct) table.unsubscribe(tenant, filter, reader.watcher)
     }
     try {
       await Promise.all(distinct.map((filter) => subscribe(table, tenant, filter, reader.watcher)))
     } catch (error) {
-      leave()
+      unsubscribe()
       throw error
     }
-    if (retained) void this.#tellRetained(tenant, distinct, reader, sink)
-    return leave
+    if (retained) void this.#sendRetained(tenant, distinct, reader, sink)
+    return unsubscribe
   }
 
-  async #tellRetained(tenant: TenantId, filters: readonly string[], reader: Reader, sink: EventSink): Promise<void> {
+  async #sendRetained(tenant: TenantId, filters: readonly string[], reader: Reader, sink: EventSink): Promise<void> {
     let count = 0
     try {
       for (const [index, filter] of filters.entries()) {
@@ -106,16 +106,19 @@ export class LiveMessages {
   }
 }
 
-/** One reader's place in the table, and what it can take. */
+/** One stream's subscriber in the local subscription table, with its rate limit. */
 class Reader {
-  readonly watcher = new Watcher((message) => this.#take(message))
+  readonly watcher = new Watcher((message) => this.#onMessage(message))
   gone = false
-  /** The newest live message of each topic, while retained ones are told: none older follows. */
+  /**
+   * Timestamp of the latest live message per topic, kept while retained messages are sent so that no older one follows
+   * it.
+   */
   live: Map<string, number> | null
   readonly #clock: Clock
   readonly #sink: EventSink
   #secondEndsMs = 0
-  #left = 0
+  #allowance = 0
   #dropped = 0
 
   constructor(clock: Clock, sink: EventSink, retained: boolean) {
@@ -124,29 +127,32 @@ class Reader {
     this.live = retained ? new Map() : null
   }
 
-  /** False where a newer one of the topic was told already. */
+  /**
+   * Sends a retained message. Returns false if it was dropped, or if a newer live message on its topic was already
+   * sent.
+   */
   tellRetained(message: Message): boolean {
     if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false
     return this.#sink.send('retained', showMessage(message, this.#clock, true))
   }
 
-  #take(message: Message): void {
+  #onMessage(message: Message): void {
     if (this.live !== null && this.live.size < LIVE_TOPICS_MAX) this.live.set(message.topic, message.timestamp)
     const nowMs = this.#clock.monotonic()
     if (nowMs >= this.#secondEndsMs) {
       this.#secondEndsMs = nowMs + 1000
-      this.#left = PER_SECOND_MAX
+      this.#allowance = PER_SECOND_MAX
     }
-    if (this.#left <= 0) {
-      if (this.#dropped++ === 0) this.#clock.after(this.#secondEndsMs - nowMs, () => void this.#tellDropped())
+    if (this.#allowance <= 0) {
+      if (this.#dropped++ === 0) this.#clock.after(this.#secondEndsMs - nowMs, () => void this.#reportDropped())
       return
     }
-    this.#left -= Math.max(1, message.payload.length / SHARE_BYTES)
+    this.#allowance -= Math.max(1, message.payload.length / COST_UNIT_BYTES)
     this.#sink.send('message', showMessage(message, this.#clock, true))
   }
 
-  async #tellDropped(): Promise<void> {
-    // A flood fills what waits for the reader as well: the number would be dropped like the messages.
+  async #reportDropped(): Promise<void> {
+    // Wait for the send buffer to drain, or the count would be dropped like the messages were.
     await this.#sink.room()
     if (!this.gone) this.#sink.send('dropped', { count: this.#dropped })
     this.#dropped = 0
@@ -154,12 +160,12 @@ class Reader {
 }
 
 function checkFilters(filters: readonly string[]): void {
-  const cannot = (why: string) => new BrokerError('INVALID_ARGUMENT', `Cannot read messages: ${why}`)
-  if (filters.length === 0) throw cannot('say which, such as ?filter=sensors/%23')
-  if (filters.length > FILTERS_MAX) throw cannot(`${filters.length} filters are more than ${FILTERS_MAX}`)
+  const cannot = (why: string) => new BrokerError('INVALID_ARGUMENT', `Cannot stream messages: ${why}`)
+  if (filters.length === 0) throw cannot('give at least one topic filter, such as ?filter=sensors/%23')
+  if (filters.length > FILTERS_MAX) throw cannot(`${filters.length} filters exceed the limit of ${FILTERS_MAX}`)
   for (const filter of filters) {
-    if (!isValidTopicFilter(filter)) throw cannot(`${quote(filter)} is no topic filter`)
-    if (isShared(filter)) throw cannot(`${quote(filter)} is shared: a reader takes nothing from its members`)
+    if (!isValidTopicFilter(filter)) throw cannot(`${quote(filter)} is not a valid topic filter`)
+    if (isShared(filter)) throw cannot(`${quote(filter)} is a shared subscription, which a stream cannot join`)
   }
 }
 

@@ -5,19 +5,24 @@ import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 
 const OWN = '/tenants/:tenant/settings'
-/** Of no tenant: callers of one never reach what holds for all. */
+/**
+ * The defaults for all tenants. The path is outside `/tenants`, so a token restricted to one tenant cannot access it.
+ */
 const COMMON = '/settings'
 
 const LIST: Schema = {
   type: 'object',
   properties: {
-    tenant: { type: ['string', 'null'], description: 'null: what holds for all tenants' },
-    version: { type: 'integer', description: 'of what is set here, for "version" of a change; 0 = nothing is' },
+    tenant: { type: ['string', 'null'], description: 'null for the defaults of all tenants.' },
+    version: {
+      type: 'integer',
+      description: 'Version of the stored settings, for a conditional update. 0 if none are stored.',
+    },
     settings: { type: 'array', items: { type: 'object' } },
     warnings: {
       type: 'array',
       items: { type: 'string' },
-      description: 'settings that have no effect, with the reason',
+      description: 'Settings that have no effect, with the reason.',
     },
   },
 }
@@ -29,10 +34,15 @@ const CHANGE: Schema = {
     settings: {
       type: 'object',
       minProperties: 1,
-      description: 'values by name, also as text such as "yes", "10Mi", "100k" or "1m30s"; null takes one back',
+      description:
+        'Values by setting name. Text such as "yes", "10Mi", "100k" or "1m30s" is accepted, and null unsets a setting.',
       additionalProperties: { type: ['string', 'number', 'boolean', 'null'] },
     },
-    version: { type: 'integer', minimum: 0, description: 'change nothing unless this is still the version' },
+    version: {
+      type: 'integer',
+      minimum: 0,
+      description: 'Apply the change only if this is still the current version.',
+    },
   },
 }
 
@@ -45,56 +55,72 @@ const QUOTAS: Schema = {
       items: {
         type: 'object',
         properties: {
-          name: { type: 'string', description: 'its limit is the setting of that name with "Max"' },
-          kind: { type: 'string', enum: ['total', 'rate'], description: 'so much at a time, or a second' },
-          used: { type: ['number', 'null'], description: 'null: not to be known now' },
-          limit: { type: ['number', 'null'], description: 'null: none' },
+          name: { type: 'string', description: 'The resource. Its limit is the setting with this name plus "Max".' },
+          kind: { type: 'string', enum: ['total', 'rate'], description: 'A total, or a rate per second.' },
+          used: { type: ['number', 'null'], description: 'null if currently unknown.' },
+          limit: { type: ['number', 'null'], description: 'null if unlimited.' },
         },
       },
     },
-    silent: { type: 'array', items: { type: 'object' }, description: 'nodes whose part is missing' },
+    silent: {
+      type: 'array',
+      items: { type: 'object' },
+      description: 'Nodes that did not respond. Their usage is missing.',
+    },
   },
 }
 
-/** Tenants' settings over HTTP: of one tenant, and of all. */
-export function settingsRoutes(desk: SettingsDesk): ApiRoute[] {
+/** Routes for the settings of one tenant and for the defaults of all tenants. */
+export function settingsRoutes(admin: SettingsDesk): ApiRoute[] {
   const read = { method: 'GET', role: 'read', tag: 'settings', result: LIST } as const
-  // Settings are what the broker's owner lets a tenant have: nobody widens its own.
+  // Settings are the limits that the operator grants a tenant, so a tenant's own token must not change them.
   const remove = { method: 'DELETE', role: 'admin', overTenant: true, tag: 'settings', result: LIST } as const
   const change = { ...remove, method: 'PUT', body: CHANGE } as const
   return [
     {
-      ...{ ...read, path: OWN, summary: 'Lists the settings of a tenant, each with who says it and what is allowed.' },
-      answer: ({ params }) => desk.list(tenantIn(params)),
+      ...{
+        ...read,
+        path: OWN,
+        summary: "Lists a tenant's effective settings, each with its source and allowed values.",
+      },
+      answer: ({ params }) => admin.list(tenantIn(params)),
     },
     {
-      ...{ ...change, path: OWN, summary: 'Sets some of them in the whole cluster: all or none.' },
-      answer: (request) => desk.change(tenantIn(request.params), changeIn(request)),
+      ...{ ...change, path: OWN, summary: "Changes some of a tenant's settings atomically, for the whole cluster." },
+      answer: (request) => admin.change(tenantIn(request.params), changeIn(request)),
     },
     {
-      ...{ ...remove, path: `${OWN}/:name`, summary: 'Takes one back to what it would be without.' },
-      answer: (request) => desk.change(tenantIn(request.params), removalIn(request)),
+      ...{
+        ...remove,
+        path: `${OWN}/:name`,
+        summary: "Unsets one of a tenant's settings, so that the inherited value applies.",
+      },
+      answer: (request) => admin.change(tenantIn(request.params), removalIn(request)),
     },
     {
-      ...{ ...read, path: COMMON, summary: 'Lists the settings of all tenants that have none of their own.' },
-      answer: () => desk.list(null),
+      ...{ ...read, path: COMMON, summary: 'Lists the default settings for all tenants.' },
+      answer: () => admin.list(null),
     },
     {
-      ...{ ...change, path: COMMON, summary: 'Sets some of them for all tenants: all or none.' },
-      answer: (request) => desk.change(null, changeIn(request)),
+      ...{ ...change, path: COMMON, summary: 'Changes some of the default settings atomically.' },
+      answer: (request) => admin.change(null, changeIn(request)),
     },
     {
-      ...{ ...remove, path: `${COMMON}/:name`, summary: 'Takes one back for all tenants.' },
-      answer: (request) => desk.change(null, removalIn(request)),
+      ...{
+        ...remove,
+        path: `${COMMON}/:name`,
+        summary: 'Unsets one default setting, so that the configured or built-in value applies.',
+      },
+      answer: (request) => admin.change(null, removalIn(request)),
     },
   ]
 }
 
-export function quotaRoute(desk: QuotaDesk): ApiRoute {
+export function quotaRoute(admin: QuotaDesk): ApiRoute {
   return {
     ...{ method: 'GET', path: '/tenants/:tenant/quotas', role: 'read', tag: 'settings', result: QUOTAS },
-    summary: 'Tells what a tenant uses in the whole cluster, and how much it may.',
-    answer: ({ params }) => desk.list(tenantIn(params)),
+    summary: "Shows a tenant's cluster-wide usage and limit for each quota.",
+    answer: ({ params }) => admin.list(tenantIn(params)),
   }
 }
 

@@ -2,27 +2,31 @@ import type { TrafficDesk } from '../../admin/traffic-rules/traffic-rules-admin.
 import type { TrafficRule } from '../../rpc/index.ts'
 import type { ApiRoute, Schema } from '../index.ts'
 
-const TAG: Schema = { type: 'string', description: 'one of node.tags, or zone=ZONE' }
+const TAG: Schema = { type: 'string', description: 'A tag from node.tags, or zone=ZONE.' }
 const OTHERWISE: Schema = {
   enum: ['any', 'none'],
   default: 'any',
-  description: 'who serves clients that cannot be sent there, MQTT 3.x ones among them: any node, or none',
+  description:
+    'What to do with clients that cannot be redirected, such as MQTT 3.x clients: `any` serves them on any node, `none` rejects them.',
 }
 const RULE: Schema = {
   type: 'object',
   properties: {
-    prefix: { type: 'string', description: 'how the names of the tenants begin; *: those that no other rule fits' },
+    prefix: {
+      type: 'string',
+      description: 'Prefix of the tenant names. * matches tenants that no other rule matches.',
+    },
     ...{ tag: TAG, otherwise: OTHERWISE },
     nodes: {
       type: 'array',
-      description: 'with that tag, and taking clients now',
+      description: 'The nodes that have the tag and currently accept clients.',
       items: {
         type: 'object',
         properties: {
           node: { type: 'string' },
           reference: {
             type: ['string', 'null'],
-            description: 'its mqtt.rebalance.reference; null: no client is sent there',
+            description: "The node's mqtt.rebalance.reference. If null, clients cannot be redirected to it.",
           },
         },
       },
@@ -30,28 +34,28 @@ const RULE: Schema = {
   },
 }
 
-/** Traffic rules, over HTTP. */
-export function trafficRoutes(desk: TrafficDesk): ApiRoute[] {
+/** Routes for traffic rules. */
+export function trafficRoutes(admin: TrafficDesk): ApiRoute[] {
   const one = { path: '/traffic/:prefix', role: 'admin', tag: 'traffic' } as const
   return [
     {
       ...{ method: 'GET', path: '/traffic', role: 'read', tag: 'traffic' },
-      summary: 'Lists which tenants are served by which nodes; all others are served by any.',
+      summary: 'Lists the traffic rules. A tenant that matches no rule may use any node.',
       result: { type: 'object', properties: { rules: { type: 'array', items: RULE } } },
-      answer: () => desk.list(),
+      answer: () => admin.list(),
     },
     {
       ...{ ...one, method: 'PUT', result: RULE },
-      summary: 'Has tenants whose name begins so served by nodes with a tag, in the whole cluster.',
+      summary: 'Directs tenants whose name starts with the prefix to the nodes with a given tag.',
       body: { type: 'object', required: ['tag'], properties: { tag: TAG, otherwise: OTHERWISE } },
       answer: ({ params, body, caller }) => {
         const { tag, otherwise = 'any' } = body as Pick<TrafficRule, 'tag'> & Partial<TrafficRule>
-        return desk.set({ prefix: params.prefix!, tag, otherwise }, caller.name)
+        return admin.set({ prefix: params.prefix!, tag, otherwise }, caller.name)
       },
     },
     {
-      ...{ ...one, method: 'DELETE', summary: 'Removes the rule of that prefix.' },
-      answer: ({ params, caller }) => desk.remove(params.prefix!, caller.name),
+      ...{ ...one, method: 'DELETE', summary: 'Deletes the traffic rule for a prefix.' },
+      answer: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]
 }
