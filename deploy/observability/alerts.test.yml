@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: a cluster that is well fires nothing
+  - name: a healthy cluster fires no alert
     interval: 1m
     input_series:
       - { series: 'up{job="flockmq", instance="a"}', values: 1x120 }
@@ -38,7 +38,7 @@ tests:
     promql_expr_test:
       - { expr: 'ALERTS', eval_time: 2h, exp_samples: [] }
 
-  - name: each alert fires where something is wrong
+  - name: each alert fires on its fault
     interval: 1m
     input_series:
       - { series: 'up{job="flockmq", instance="a"}', values: 0x120 }
@@ -106,5 +106,5 @@ tests:
         exp_alerts:
           - exp_labels: { job: flockmq, instance: a, severity: critical }
             exp_annotations:
-              summary: a does not answer
-              do: See its log. Its ranges go on while most of their replicas live; its clients connect to other nodes.
+              summary: a does not respond to scrapes
+              do: Check its log. Its ranges stay available while they have a quorum, and its clients can connect to other nodes.

@@ -1,5 +1,5 @@
-# What somebody should look at. `critical`: clients are, or soon will be, without service or messages; `warning`: it can
-# wait until the morning. alerts.test.yml shows each of them fire: promtool test rules alerts.test.yml
+# Prometheus alerts for FlockMQ. `critical` means that clients are losing service or messages, or soon will. `warning` can
+# wait for working hours. To test that every alert fires: promtool test rules alerts.test.yml
 groups:
   - name: flockmq-nodes
     rules:
@@ -8,22 +8,22 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} does not answer'
-          do: See its log. Its ranges go on while most of their replicas live; its clients connect to other nodes.
+          summary: '{{ $labels.instance }} does not respond to scrapes'
+          do: Check its log. Its ranges stay available while they have a quorum, and its clients can connect to other nodes.
       - alert: FlockmqNodeNotReady
         expr: flockmq_node_ready == 0
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} is up and cannot serve'
-          do: GET /readyz there says which part is not ready, and why.
+          summary: '{{ $labels.instance }} is running but not ready'
+          do: GET /readyz on that node lists the components that are not ready, and why.
       - alert: FlockmqNodeDegraded
         expr: flockmq_node_degraded == 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} is impaired, and no other node would serve its clients better'
-          do: Run `flockmq status` on it. The reasons name the disk, the links, or the range and the nodes that it lacks.
+          summary: '{{ $labels.instance }} is degraded, and no other node would serve its clients better'
+          do: Run `flockmq status` on it. The reasons name the affected disk, links or range, and the missing nodes.
       - alert: FlockmqQuorumLost
         expr: min(flockmq_cluster_ranges_without_quorum) > 0
         for: 1m
@@ -44,21 +44,21 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: Nodes do not agree on who is there
-          do: Compare `flockmq members` on several nodes, then the network between them (UDP and TCP of cluster.port).
+          summary: Nodes disagree about which nodes are alive
+          do: Compare `flockmq members` on several nodes, then check the network between them (UDP and TCP on cluster.port).
       - alert: FlockmqNodeSlow
         expr: flockmq_event_loop_delay_seconds{quantile="0.99"} > 0.25
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} is late by {{ $value | humanizeDuration }}'
-          do: It has more to do than one core can. `flockmq rebalance` sends clients elsewhere; else add a node.
+          summary: The p99 event loop delay of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          do: The node has more work than one core can handle. Move clients with `flockmq rebalance`, or add a node.
       - alert: FlockmqConnectionsShed
         expr: increase(flockmq_mqtt_shed_total[10m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} closed connections, since it held too much for them'
-          do: Clients read slower than others publish. flockmq_tenant_held_bytes says whose.
+          summary: '{{ $labels.instance }} closed connections because their buffers used too much memory'
+          do: Subscribers are reading more slowly than messages are published. flockmq_tenant_held_bytes shows which tenant.
 
   - name: flockmq-ranges
     rules:
@@ -67,53 +67,53 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Nobody leads {{ $labels.range }}
-          do: '`flockmq ranges explain {{ $labels.range }}` says why. Most of its replicas must live and hear each other.'
+          summary: Range {{ $labels.range }} has no leader
+          do: Run `flockmq ranges explain {{ $labels.range }}`. A majority of its voters must be running and able to reach each other.
       - alert: FlockmqRangeHalted
         expr: flockmq_range_halted == 1
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} halted its replica of {{ $labels.range }}'
-          do: It could not apply an entry, or found damage. /readyz there tells; `flockmq check` reads the folder of a stopped node.
+          do: The replica failed to apply an entry or found corruption. See /readyz on that node, or stop it and run `flockmq check`.
       - alert: FlockmqReplicaSilent
         expr: flockmq_range_silent_replicas > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} replicas of {{ $labels.range }} are not heard'
-          do: One more loss may cost its majority. `flockmq ranges` says where they are.
+          summary: '{{ $value }} replicas of {{ $labels.range }} do not respond to their leader'
+          do: Another failure may cost the range its quorum. `flockmq ranges` shows the nodes of those replicas.
       - alert: FlockmqReplicaLags
         expr: max by (range, store) (flockmq_range_lag_entries) > 10000
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: A replica of {{ $labels.range }} lacks {{ $value }} entries
-          do: Its node or disk is slower than the others, or the link to it is.
+          summary: A replica of {{ $labels.range }} is {{ $value }} entries behind its leader
+          do: Check the load, the disk and the network link of the replica's node.
 
   - name: flockmq-disks
     rules:
       - alert: FlockmqDiskFull
-        # A node takes no more messages below the greater of 1 GiB and 5 %, on a small disk below a quarter.
+        # A node rejects writes below 1 GiB or 5 % of free space, whichever is greater (at most a quarter of the disk).
         expr: (flockmq_store_disk_free_bytes < 1.5 * 2 ^ 30 and flockmq_store_disk_free_bytes < 0.35 * flockmq_store_disk_bytes) or flockmq_store_disk_free_bytes < 0.08 * flockmq_store_disk_bytes
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left'
-          do: Soon it takes nothing but deletes and acknowledgements. Make room, or let absent sessions expire.
+          do: The node will soon reject all writes except deletes and acknowledgements. Free disk space, or expire offline sessions.
       - alert: FlockmqDiskFills
         expr: predict_linear(flockmq_store_disk_free_bytes[6h], 3 * 86400) < 0 and flockmq_store_disk_free_bytes < 0.5 * flockmq_store_disk_bytes
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} is full within three days
-          do: flockmq_inbox_queued_bytes and flockmq_retain_bytes say what grows.
+          summary: The disk of {{ $labels.instance }} is predicted to fill up within three days
+          do: Check flockmq_inbox_queued_bytes and flockmq_retain_bytes to see what is growing.
       - alert: FlockmqDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(flockmq_store_sync_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a write
-          do: Publishers with QoS 1 and 2 wait for it. Look for other users of the disk.
+          summary: The p99 disk sync time of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          do: QoS 1 and 2 publishes wait for these syncs. Look for other processes that use the disk.
 
   - name: flockmq-clients
     rules:
@@ -122,23 +122,23 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} refuses messages, as it does not know all their subscribers'
-          do: It is cut off from those who lead the ranges of subscriptions. See `flockmq members` and `flockmq ranges`.
+          summary: '{{ $labels.instance }} rejects publishes because its route table may be out of date'
+          do: The node cannot reach the leaders of the dist ranges. Check `flockmq members` and `flockmq ranges`.
       - alert: FlockmqAnswersSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(flockmq_mqtt_answer_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Publishers at {{ $labels.instance }} wait {{ $value | humanizeDuration }} for an answer
-          do: Compare the disks (flockmq_store_sync_seconds) and the load of ranges (flockmq_range_queued_commands).
+          summary: The p99 publish acknowledgement latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          do: Check disk latency (flockmq_store_sync_seconds) and range load (flockmq_range_queued_commands).
       - alert: FlockmqMessagesDropped
-        # Some losses are what clients asked for: QoS 0 while away, expired messages.
+        # Expected drops are excluded, such as expired messages and QoS 0 messages for offline clients.
         expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized"}[5m])) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Tenant {{ $labels.tenant }} loses {{ $value | humanize }} messages a second: {{ $labels.reason }}'
-          do: Events of type message.dropped name clients and topics.
+          summary: 'Tenant {{ $labels.tenant }} is dropping {{ $value | humanize }} messages per second: {{ $labels.reason }}'
+          do: The message.dropped events name the affected clients and topics.
       - alert: FlockmqLoginsRefused
         expr: >-
           sum by (instance) (rate(flockmq_mqtt_connections_refused_total[5m]))
@@ -146,21 +146,21 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} refuses more clients than it accepts'
-          do: The label `reason` of flockmq_mqtt_connections_refused_total says why.
+          summary: '{{ $labels.instance }} rejects more connections than it accepts'
+          do: Check the `reason` label of flockmq_mqtt_connections_refused_total.
       - alert: FlockmqPluginFails
         expr: flockmq_plugin_circuit_open == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The plugin {{ $labels.plugin }} of {{ $labels.instance }} fails, and is left alone
-          do: See the log there. Without its auth plugin a node lets nobody in.
+          summary: Plugin {{ $labels.plugin }} on {{ $labels.instance }} keeps failing and its circuit breaker is open
+          do: Check the node's log. While the auth plugin is failing, the node rejects all new clients.
       - alert: FlockmqCertificateEnds
         expr: flockmq_certificate_expires_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: A certificate in {{ $labels.endpoint }}.tls.{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
-          do: Replace the files; the node finds them by itself. Remove a retired CA from tls.ca.
+          do: Replace the files, and the node reloads them automatically. Remove a retired CA from tls.ca.
       - alert: FlockmqCertificateReloadFailed
         # A check that falls between the writes of certificate and key fails once, and the next one succeeds.
         expr: >-
@@ -176,5 +176,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Tenant {{ $labels.tenant }} is at its limit of {{ $labels.resource }} most of the time
-          do: Raise the limit, or ask its owner.
+          summary: Tenant {{ $labels.tenant }} is at its {{ $labels.resource }} quota most of the time
+          do: Raise the limit, or contact the tenant's owner.

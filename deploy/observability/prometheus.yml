@@ -1,4 +1,4 @@
-# Prometheus for three nodes. Put this folder where it looks: /etc/prometheus.
+# Prometheus configuration for three nodes. Copy it and alerts.yml to /etc/prometheus. See docs/metrics.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,13 +8,13 @@ rule_files:
 
 scrape_configs:
   - job_name: flockmq
-    # One of `api.tokens` with the role `read`. Nodes without tokens ask for none: leave it out then.
+    # A token from `api.tokens` with the role `read`. Remove this block if the nodes have no tokens.
     authorization:
       credentials_file: flockmq-token
     static_configs:
-      # `api.host` and `api.port` of every node, whatever its roles are.
+      # `api.host` and `api.port` of every node, regardless of its roles.
       - targets: ['node-1:8091', 'node-2:8091', 'node-3:8091']
-    # node-1 instead of node-1:8091 in graphs and alerts
+    # Shows node-1 instead of node-1:8091 in graphs and alerts.
     relabel_configs:
       - source_labels: [__address__]
         regex: '(.+):\d+'
