@@ -1,9 +1,9 @@
 /**
- * The rules of the source tree, as pure functions from a file's path and text to what is wrong with it. The tests feed
- * them the tree, and planted violations, which they must catch.
+ * The rules of the source tree, as pure functions from a file's path and text to its violations. The tests run them on
+ * the real tree, and on planted violations that they must catch.
  */
 
-/** From the bottom up; a folder imports from folders before it. Folders on one line may import each other. */
+/** The layers, lowest first. A folder may import from earlier layers and from its own. */
 export const LAYERS: readonly (readonly string[])[] = [
   ['base'],
   ['cluster'],
@@ -19,7 +19,10 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['node'],
   ['cli'],
 ]
-/** Files that TypeScript imports although they are JavaScript: a worker thread loads them too, without a loader. */
+/**
+ * JavaScript files that TypeScript may import. They are plain JavaScript because worker threads load them without a
+ * loader.
+ */
 const PLAIN: readonly string[] = [
   'src/base/io/sync-directory.js',
   'src/kv/engine/disk/disk-space.js',
@@ -30,7 +33,7 @@ const PLAIN: readonly string[] = [
   'src/kv/engine/lmdb/tree.js',
   'src/kv/engine/rocksdb/layout.js',
 ]
-/** Folders whose inside is nobody else's business. */
+/** Folders that others may import only through their index.ts. */
 const SERVICES = ['dist', 'inbox', 'retain']
 
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
@@ -55,7 +58,7 @@ export const PURE: readonly string[] = [
 ]
 const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/']
 
-/** Pure code that also answers at once. Left out are those whose interface is asynchronous by contract. */
+/** Pure code that must also be synchronous. Folders with an asynchronous interface are excluded. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))
 
 const IMPURE: readonly [RegExp, string][] = [
@@ -74,7 +77,7 @@ const WAITING: readonly [RegExp, string][] = [
   [/\bPromise\b/, 'Promise'],
 ]
 
-/** Everything that is wrong with one file under src/. `path` is relative to the repository: `src/base/ids.ts`. */
+/** Returns all violations in one file under src/. `path` is relative to the repository: `src/base/ids.ts`. */
 export function checkSource(path: string, text: string): string[] {
   return [
     ...checkImports(path, text),
@@ -84,7 +87,7 @@ export function checkSource(path: string, text: string): string[] {
   ]
 }
 
-/** Imports go down only, and into a service only through its index.ts. */
+/** Checks that imports go only to lower layers, and into a service only through its index.ts. */
 export function checkImports(path: string, text: string): string[] {
   const problems: string[] = []
   for (const specifier of importsOf(text)) {
@@ -125,13 +128,13 @@ export function checkPurity(path: string, text: string): string[] {
   return problems
 }
 
-/** The configuration comes from above: nobody below the composition root looks at the environment. */
+/** Only the composition root may read the environment. Lower layers receive their configuration as arguments. */
 export function checkEnvironment(path: string, text: string): string[] {
   if (/^src\/(main\.ts|node\/|cli\/)/.test(path)) return []
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
 }
 
-/** Rules for every file of ours, tests too. */
+/** Rules for every file, including tests. */
 export function checkText(path: string, text: string): string[] {
   const problems: string[] = []
   if (/\b(TODO|FIXME|XXX|HACK)\b/.test(text)) problems.push(`${path}: leaves a mark for later work`)
@@ -147,7 +150,7 @@ export function importsOf(text: string): string[] {
   return [...code.matchAll(pattern)].map((match) => match[2]!)
 }
 
-/** The top folder under src/; '' for a file that lies in src/ itself. */
+/** Returns the top-level folder under src/, or '' for a file directly in src/. */
 function folderOf(path: string): string {
   const parts = path.split('/')
   return parts.length > 2 ? parts[1]! : ''
@@ -167,8 +170,8 @@ function resolvePath(from: string, specifier: string): string {
 }
 
 /**
- * The text without comments, and with `strings` without what is quoted. Knows templates with code in them and tells a
- * regular expression from a division by what stands before.
+ * Removes comments and, if `strings` is set, string contents. It keeps the code inside template literals, and
+ * distinguishes a regular expression from a division by the preceding token.
  */
 export function stripComments(text: string, strings: boolean): string {
   const token =
@@ -190,7 +193,10 @@ export function stripComments(text: string, strings: boolean): string {
   return result + text.slice(at)
 }
 
-/** A template from its first backquote on: the code in its ${} is kept, the words are dropped when asked. */
+/**
+ * Reads a template literal from its opening backquote. It keeps the code in ${}, and drops the text if `strings` is
+ * set.
+ */
 function readTemplate(text: string, start: number, strings: boolean): { code: string; end: number } {
   let code = '`'
   let at = start + 1

@@ -21,7 +21,7 @@ function filesOf(...folders: string[]): string[] {
   )
 }
 
-describe('the tree', () => {
+describe('the source tree', () => {
   const sources = filesOf('src')
 
   test('src obeys the layer table and the purity rules', () => {
@@ -30,14 +30,14 @@ describe('the tree', () => {
     expect(code.flatMap((path) => checkSource(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
-  test('tests, benches and what starts clusters run completely and leave nothing for later', () => {
+  test('test, bench and deploy have no focused tests or work markers', () => {
     const own = filesOf('test', 'bench', 'deploy').filter(
       (path) => path.endsWith('.ts') && !path.startsWith('test/tidy'),
     )
     expect(own.flatMap((path) => checkText(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
-  test('every metric that src names has a row in src/telemetry/README.md', () => {
+  test('every metric named in src has a row in docs/metrics.md', () => {
     const rows = TABLE.map(({ name }) => name)
     const code = sources.filter((path) => path.endsWith('.ts')).map((path) => readFileSync(path, 'utf8'))
     const named = [...code.join('').matchAll(/'(flockmq_\w+)'/g)].map(([, name]) => name!)
@@ -45,7 +45,7 @@ describe('the tree', () => {
     expect(named.filter((name) => !rows.includes(name))).toEqual([])
   })
 
-  test('every format with a version has its bytes in a test: see test/formats.ts', () => {
+  test('every versioned format has a frozen-bytes test: see test/formats.ts', () => {
     const versioned = sources.filter((path) =>
       /^(export )?const \w*(VERSION|FORMAT) = [1-9]/m.test(readFileSync(path, 'utf8')),
     )
@@ -55,7 +55,7 @@ describe('the tree', () => {
     expect(versioned.filter((path) => !frozen.some((specifier) => specifier.endsWith(`../${path}`)))).toEqual([])
   })
 
-  test('the top level holds what the design allows', () => {
+  test('the top level has only the allowed files and folders', () => {
     const allowed = ['LICENSE', 'README.md', 'package.json', 'package-lock.json', 'tsconfig.json']
     const folders = ['proto', 'src', 'conf', 'deploy', 'test', 'bench', 'docs']
     const local = ['build', 'node_modules', 'data']
@@ -85,7 +85,7 @@ describe('planted violations of the layer table are caught', () => {
     expect(checkImports(path, text).join('\n')).toContain(problem)
   })
 
-  test('what is allowed is left alone', () => {
+  test('allowed imports pass', () => {
     expect(checkImports('src/dist/client.ts', "import { a } from '../inbox/index.ts'")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from './store/schema.ts'")).toEqual([])
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])
@@ -121,7 +121,7 @@ describe('planted violations of purity are caught', () => {
     for (const folder of MACHINES) expect(checkPurity(`${folder}x.ts`, line)).toHaveLength(1)
   })
 
-  test('words in comments, texts and patterns are no use of them', () => {
+  test('banned names in comments, strings and regular expressions are ignored', () => {
     const text = [
       '// Date.now is banned, and so is setTimeout',
       '/* process.env\n Math.random */',

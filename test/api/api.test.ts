@@ -41,7 +41,7 @@ test('health and readiness', async () => {
   expect((await get('/nothing')).status).toBe(404)
 })
 
-test('figures are read at the scrape and written in the text format', async () => {
+test('metrics are read at scrape time and written in the text format', async () => {
   const latency = new Histogram([0.1, 1])
   let messages = 41
   const source: MetricSource = {
@@ -76,7 +76,7 @@ test('figures are read at the scrape and written in the text format', async () =
   }
 })
 
-test('the process and its event loop have figures, and a second scrape works too', async () => {
+test('process and event loop metrics are exported, also on a second scrape', async () => {
   await start()
   await new Promise((resolve) => setTimeout(resolve, 30))
   const blockedUntil = performance.now() + 90
@@ -95,7 +95,7 @@ test('the process and its event loop have figures, and a second scrape works too
   expect((await get('/metrics')).status).toBe(200)
 })
 
-test('a source that throws costs only its own figures', async () => {
+test('a source that throws loses only its own metrics', async () => {
   const bad: MetricSource = {
     collect: () => {
       throw new Error('boom')
@@ -110,7 +110,7 @@ test('a source that throws costs only its own figures', async () => {
   expect(lines).toHaveLength(1)
 })
 
-test('a taken port is one clear line', async () => {
+test('a port in use gives a clear one-line error', async () => {
   const blocker = createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => blocker.once('listening', resolve))
   const { port } = blocker.address() as { port: number }
@@ -120,7 +120,7 @@ test('a taken port is one clear line', async () => {
   blocker.close()
 })
 
-test('the stop does not wait for idle connections', async () => {
+test('stopping does not wait for idle connections', async () => {
   await start()
   await get('/healthz')
   const startedMs = performance.now()
@@ -130,7 +130,7 @@ test('the stop does not wait for idle connections', async () => {
   api = null
 })
 
-test('much to read is read in portions, and others have their turn between them', async () => {
+test('a large source is read in portions, yielding to the event loop between them', async () => {
   const read: string[] = []
   const portion = (name: string): MetricSource => ({
     collect: () => {
@@ -145,7 +145,7 @@ test('much to read is read in portions, and others have their turn between them'
   expect(read.slice(0, 3)).toEqual(['a', 'another turn', 'b'])
 })
 
-test('who scrapes while a scrape is under way gets the same answer', async () => {
+test('concurrent scrapes share one result', async () => {
   const exposition = new Exposition(new MetricReader([], log))
   const first = exposition.render()
   expect(exposition.render()).toBe(first)

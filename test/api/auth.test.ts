@@ -14,7 +14,7 @@ interface Answer {
 }
 
 function get(path: string, headers: Record<string, string> = {}): Promise<Answer> {
-  // Not fetch, which sets its own Host.
+  // Uses node:http, because fetch overrides the Host header.
   return new Promise((resolve, reject) => {
     const sent = request(api.address + path, { headers, agent: false }, async (response) => {
       let text = ''
@@ -28,7 +28,7 @@ function get(path: string, headers: Record<string, string> = {}): Promise<Answer
 
 const as = ({ token }: ApiToken) => ({ authorization: `Bearer ${token}` })
 
-test('with a token only health, readiness and the documentation are open', async () => {
+test('with tokens configured, only the probes and the documentation are unauthenticated', async () => {
   const owner = token('owner', 'admin')
   api = await openTestApi({ tokens: [owner], routes: [echo({})] })
   for (const path of ['/healthz', '/readyz', '/api/docs', '/api/docs/openapi.json']) {
@@ -43,7 +43,7 @@ test('with a token only health, readiness and the documentation are open', async
   expect((await get('/api/v1/things', { authorization: `bearer ${owner.token}` })).status).toBe(200)
 })
 
-test('a role reaches what needs it or less', async () => {
+test('a role can use the routes that require it or a lower role', async () => {
   const roles = ['read', 'publish', 'operate', 'admin'] as const
   const tokens = roles.map((role) => token(role, role))
   api = await openTestApi({ tokens, routes: roles.map((role) => echo({ path: `/${role}`, role })) })
@@ -53,11 +53,11 @@ test('a role reaches what needs it or less', async () => {
     expect((await get('/metrics', as(caller))).status).toBe(200)
   }
   expect((await get('/api/v1/operate', as(tokens[0]!))).detail).toBe(
-    'This needs the role "operate": the token "read" has "read"',
+    'This operation requires the role "operate", but the token "read" has the role "read"',
   )
 })
 
-test("a token of one tenant reaches that tenant's paths alone", async () => {
+test("a token restricted to a tenant can access only that tenant's paths", async () => {
   const acme = token('acme-app', 'admin', 'acme')
   const tenants = echo({ path: '/tenants' })
   const quotas = echo({ path: '/tenants/:tenant/quotas', overTenant: true })
@@ -79,12 +79,12 @@ test("a token of one tenant reaches that tenant's paths alone", async () => {
   }
   expect(await status('/metrics')).toBe(403)
   expect((await get('/api/v1/things', as(acme))).detail).toBe(
-    'The token "acme-app" is for tenant "acme": it reaches what is below /tenants/acme alone',
+    'The token "acme-app" is restricted to tenant "acme": it can only access paths under /tenants/acme',
   )
   expect((await get('/api/v1/tenants/acme/quotas', as(token('owner', 'admin')))).status).toBe(200)
 })
 
-test('who tries tokens is slowed down, whatever the token', async () => {
+test('an address that guesses tokens is throttled, even with a valid token', async () => {
   const clock = new ManualClock()
   const log = recordingLogger()
   const owner = token('owner', 'admin')
@@ -103,16 +103,16 @@ test('who tries tokens is slowed down, whatever the token', async () => {
   expect(JSON.stringify(log.lines)).not.toMatch(/guess-|secret-of/)
 })
 
-test('without tokens only this machine is answered, and no web page', async () => {
+test('without tokens, only loopback hosts are accepted and cross-origin requests are rejected', async () => {
   api = await openTestApi()
   const { host } = new URL(api.address)
   expect((await get('/metrics')).status).toBe(200)
   expect((await get('/metrics', { host: 'localhost:1' })).status).toBe(200)
   expect((await get('/metrics', { origin: api.address })).status).toBe(200)
   expect((await get('/healthz', { host: 'probe.example' })).status).toBe(200)
-  // The page's own name, which it has pointed to 127.0.0.1.
+  // DNS rebinding: the page's own host name resolves to 127.0.0.1.
   expect(await get('/metrics', { host: 'evil.example' })).toMatchObject({
-    ...{ status: 403, detail: expect.stringContaining('not as "evil.example": set api.token') },
+    ...{ status: 403, detail: expect.stringContaining('not "evil.example": set api.token') },
   })
   expect((await get('/metrics', { host, origin: 'https://evil.example' })).status).toBe(403)
   expect((await get('/metrics', { host, origin: 'null' })).status).toBe(403)

@@ -6,7 +6,7 @@ import { echo, openTestApi } from './helpers.ts'
 let api: Api
 afterEach(() => api.stop())
 
-test('the description has what the route says', async () => {
+test('the OpenAPI document reflects the route definition', async () => {
   const body = { type: 'object', required: ['value'], properties: { value: { type: 'string' } } }
   const route = echo({
     ...{ method: 'PUT', path: '/things/:id/parts', role: 'operate', body },
@@ -34,7 +34,7 @@ test('the description has what the route says', async () => {
   })
 })
 
-test('the page is readable without scripts, other hosts, or trust in what it shows', async () => {
+test('the docs page uses no scripts or external resources, and escapes its content', async () => {
   api = await openTestApi({ routes: [echo({ summary: 'Is <b>bold</b> & "new".', tag: 'odd "tag"' })] })
   const response = await fetch(`${api.address}/api/docs`)
   const policy = response.headers.get('content-security-policy')!
@@ -46,7 +46,7 @@ test('the page is readable without scripts, other hosts, or trust in what it sho
   expect(page).not.toMatch(/<script|<link|<img|style=|https?:(?!\/\/127\.0\.0\.1)/)
 })
 
-test('its examples reach this node, with all that a route needs', async () => {
+test("the curl examples use this node's address and all required parameters", async () => {
   const part = {
     type: 'object',
     required: ['topic'],

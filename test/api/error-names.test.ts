@@ -10,7 +10,7 @@ import { Everywhere } from '../../src/rpc/broadcast.ts'
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]
 const fail = () => Promise.reject(new BrokerError('TIMEOUT', 'No answer from node "3bfc5946-97a3" in time'))
 
-test('what fails names nodes as operators do', async () => {
+test('error messages show node names instead of ids', async () => {
   const place = { method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Fails.' } as const
   const routes = namingRoutes(
     [

@@ -1,4 +1,6 @@
-/** All routes of a started node, asked as its own description says, and a little otherwise. */
+/**
+ * Fuzzes every route of a running node with valid and slightly invalid requests, generated from its OpenAPI document.
+ */
 import fc from 'fast-check'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -9,7 +11,7 @@ import { type Operation, operationsOf, requestsOf, type Sent } from './requests.
 const OWNER = 'owner-9b1deb4d3b7d'
 const ACME = 'acme-1b9d6bcd0bb5'
 const SECRETS = [OWNER, ACME, 'cluster-2c5ea4c0']
-/** In what belongs to another tenant, and in no request. */
+/** A marker that occurs in another tenant's data and in no request. */
 const MARK = 'of-another-tenant'
 const KNOWN = {
   tenant: ['acme', 'other'],
@@ -23,14 +25,14 @@ const KNOWN = {
   filter: ['#', 'a/+', '$share/g/a'],
 }
 const seed = Number(process.env.SEED ?? 7)
-/** Requests for each operation, however slow the machine is; fewer where each answer takes a second. */
+/** Requests per operation, regardless of machine speed. Operations that take a second get fewer. */
 const RUNS = 25
 const RUNS_OF_TOP = 4
-/** A node that is alone and well has nothing to wait for: only these may answer 503, and only so. */
+/** The only 503 responses allowed, since a healthy single node has nothing to wait for. */
 const BUSY: Readonly<Record<string, object>> = {
   'POST /api/v1/tenants/{tenant}/traces': { code: 'OVERLOADED', detail: expect.stringMatching(/16 traces are open/) },
 }
-/** What removes comes last, so that the others find something. */
+/** DELETE runs last, so that the other methods find data. */
 const ORDER = ['GET', 'PUT', 'POST', 'DELETE']
 
 const log = recordingLogger()
@@ -64,7 +66,7 @@ async function ask(token: string, method: string, { path, body }: Sent, streams 
 
 const rankOf = ({ method, path }: Operation) => ORDER.indexOf(method) + (path.endsWith('/expire') ? 9 : 0)
 
-/** Asks each operation, and has `check` throw where the answer is wrong. */
+/** Fuzzes every operation. `check` throws if a response is wrong. */
 async function askAll(token: string, check: (answer: { status: number; text: string }, sent: Sent) => void) {
   for (const operation of operations) {
     const { method, streams } = operation
@@ -76,14 +78,14 @@ async function askAll(token: string, check: (answer: { status: number; text: str
       check(answer, sent)
       for (const secret of SECRETS) expect(answer.text).not.toContain(secret)
     })
-    // A token of one tenant is refused whatever else it asks for.
+    // A token restricted to a tenant must be rejected on every path without a tenant.
     const isRefused = token === ACME && !operation.path.includes('{tenant}')
     const numRuns = isRefused ? 2 : operation.path.endsWith('/top') ? RUNS_OF_TOP : RUNS
     await fc.assert(property, { seed, numRuns })
   }
 }
 
-test('a token of one tenant neither sees nor changes what another one has', async () => {
+test("a token restricted to a tenant can neither read nor change another tenant's data", async () => {
   const paths = ['/retained?payload=true', '/sessions', '/sessions/c1/subscriptions', '/settings']
   const state = () =>
     Promise.all(paths.map((path) => ask(OWNER, 'GET', { path: `/api/v1/tenants/other${path}`, body: null })))
@@ -91,13 +93,13 @@ test('a token of one tenant neither sees nor changes what another one has', asyn
   expect(before.map(({ text }) => text.includes(MARK))).toEqual([true, false, true, false])
   await askAll(ACME, ({ status, text }, { path }) => {
     if (path.startsWith('/api/v1/tenants/other/')) expect(status).toBe(403)
-    // Its own subscription has that name too.
+    // The tenant's own subscription also contains the marker.
     if (!path.startsWith('/api/v1/tenants/acme/sessions')) expect(text).not.toContain(MARK)
   })
   expect(await state()).toEqual(before)
 })
 
-test('no request makes a node fail, or tell a secret', async () => {
+test('no request causes an internal error or leaks a secret', async () => {
   await askAll(OWNER, () => {})
   expect((await ask(OWNER, 'GET', { path: '/readyz', body: null })).status).toBe(200)
   const told = JSON.stringify(log.lines, (_key, value) => (value instanceof Error ? value.stack : value))

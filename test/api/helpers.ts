@@ -2,7 +2,7 @@ import { type Api, type ApiOptions, type ApiRoute, type ApiToken, startApi } fro
 import { silentLogger } from '../../src/base/logging.ts'
 import { ManualClock, tenant } from '../plugin/helpers.ts'
 
-/** The HTTP side alone, open on loopback unless told otherwise. */
+/** Starts only the HTTP server, by default on loopback without tokens. */
 export function openTestApi(options: Partial<ApiOptions> = {}): Promise<Api> {
   return startApi({
     ...{ host: '127.0.0.1', port: 0, tokens: [], tls: { cert: null, key: null } },
@@ -15,7 +15,7 @@ export function token(name: string, role: ApiToken['role'], of: string | null = 
   return { name, token: `secret-of-${name}`, role, tenant: of === null ? null : tenant(of) }
 }
 
-/** A route that answers with what it was asked. */
+/** A route that echoes its request. */
 export function echo(route: Partial<Extract<ApiRoute, { answer: unknown }>>): ApiRoute {
   return {
     ...{ method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Echoes.' },

@@ -2,7 +2,7 @@ import { closeSync, openSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { processMetrics } from '../../src/telemetry/process-metrics.ts'
 
-test.runIf(process.platform === 'linux')('open files are counted, and nothing lists all connections', async () => {
+test.runIf(process.platform === 'linux')('open files are counted without listing all connections', async () => {
   const files = Array.from({ length: 300 }, () => openSync('/dev/null', 'r'))
   onTestFinished(() => files.forEach(closeSync))
   const page = await processMetrics().metrics()

@@ -10,10 +10,10 @@ interface Parameter {
 
 export interface Operation {
   method: string
-  /** As OpenAPI writes it: `/api/v1/tenants/{tenant}/settings`. */
+  /** In OpenAPI syntax: `/api/v1/tenants/{tenant}/settings`. */
   path: string
   parameters: readonly Parameter[]
-  /** Of JSON; `bytes`: anything; null: it takes none. */
+  /** The JSON body's schema, `bytes` for a raw body, or null for none. */
   body: Schema | 'bytes' | null
   streams: boolean
 }
@@ -24,7 +24,7 @@ interface Description {
   responses: Record<string, { content?: object }>
 }
 
-/** All that the description names. */
+/** Lists all operations in an OpenAPI document. */
 export function operationsOf(document: object): Operation[] {
   const { paths } = document as { paths: Record<string, Record<string, Description>> }
   return Object.entries(paths).flatMap(([path, methods]) =>
@@ -36,18 +36,16 @@ export function operationsOf(document: object): Operation[] {
   )
 }
 
-/** Values that mean something to this node, by the names of parameters and fields. */
+/** Values that exist on the node under test, by parameter or field name. */
 export type Known = Readonly<Record<string, readonly unknown[]>>
 
 export interface Sent {
   path: string
-  /** Null: none. */
+  /** Null for no body. */
   body: string | null
 }
 
-/**
- * Requests for one operation: mostly as described, sometimes not.
- */
+/** Generates requests for one operation, most of them valid. */
 export function requestsOf({ path, parameters, body }: Operation, known: Known): fc.Arbitrary<Sent> {
   const names = (name: string) => {
     const word = known[name] === undefined ? text : fc.constantFrom(...known[name]).map(String)
@@ -79,7 +77,7 @@ const text = fc.oneof(
   fc.string({ unit: 'binary', maxLength: 12 }),
 )
 
-/** Of the kinds that are described in fives out of six cases. */
+/** Generates a value of the documented type five times out of six. */
 const mostly = (value: fc.Arbitrary<unknown>) =>
   fc.oneof({ weight: 5, arbitrary: value }, { weight: 1, arbitrary: fc.jsonValue({ maxDepth: 2 }) })
 
@@ -129,7 +127,10 @@ function arbitraryOf(schema: Schema, known: Known = {}): fc.Arbitrary<unknown> {
   }
 }
 
-/** What is required, and few others: of many at once one is wrong nearly always, and hides the rest. */
+/**
+ * Generates the required fields and a few optional ones. With many fields, one would nearly always be invalid and mask
+ * the rest.
+ */
 function someOf(fields: Record<string, fc.Arbitrary<unknown>>, required: readonly string[] = []) {
   const others = Object.keys(fields).filter((name) => !required.includes(name))
   return fc.subarray(others, { maxLength: Math.min(2, others.length) }).chain((chosen) => {

@@ -1,4 +1,4 @@
-/** What a started node answers of sessions, against what its description says of it. */
+/** Checks a running node's session responses against its OpenAPI document. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
@@ -8,7 +8,7 @@ import { startBroker } from '../support/broker.ts'
 
 type Described = { responses: { 200: { content: { 'application/json': { schema: Schema } } } } }
 
-test('answers about sessions have the fields that are described, and no others', async () => {
+test('session responses have exactly the documented fields', async () => {
   const broker = await startBroker()
   onTestFinished(() => broker.stop())
   const connect = (clientId: string, clean: boolean) => connectAsync({ port: broker.port, clientId, clean })

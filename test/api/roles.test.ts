@@ -1,4 +1,4 @@
-/** Who may what on a started node, as its own description says. */
+/** Checks the required roles in a running node's OpenAPI document. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
@@ -30,7 +30,7 @@ const SETTINGS = [
   ...['put /tenants/{tenant}/settings', 'delete /tenants/{tenant}/settings/{name}'],
 ]
 
-test('what changes the cluster, or what tenants may, needs the role admin', async () => {
+test('changing the cluster or tenant settings requires the role admin', async () => {
   const cluster = [
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
@@ -45,8 +45,8 @@ test('what changes the cluster, or what tenants may, needs the role admin', asyn
   expect([await statusOf(TOKENS.operate), await statusOf(TOKENS.admin)]).toEqual([403, 200])
 })
 
-test('the description says what a token of one tenant cannot do', async () => {
+test('the documentation marks the routes that need a cluster-wide token', async () => {
   expect(await operationsWith('x-over-tenant', true)).toEqual(SETTINGS.toSorted())
   const page = await (await fetch(`${broker.api}/api/docs`)).text()
-  expect(page.split('Needs the role admin, of a token for all tenants.')).toHaveLength(SETTINGS.length + 1)
+  expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(SETTINGS.length + 1)
 })

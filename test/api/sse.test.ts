@@ -35,7 +35,7 @@ async function figure(name: string): Promise<number> {
   return Number(new RegExp(`^${name} (\\d+)`, 'm').exec(text)?.[1])
 }
 
-test('events reach the reader, heartbeats between them, and the route learns that the reader has left', async () => {
+test('events and heartbeats reach the client, and the route is notified when it disconnects', async () => {
   let sink: EventSink
   await start((_request, given) => {
     sink = given
@@ -56,7 +56,7 @@ test('events reach the reader, heartbeats between them, and the route learns tha
   expect(clock.pending).toBe(0)
 })
 
-test('what a slow reader does not take is dropped, counted and told', async () => {
+test('events for a slow client are dropped, counted and reported', async () => {
   let sink: EventSink
   await start((_request, given) => {
     sink = given
@@ -77,7 +77,7 @@ test('what a slow reader does not take is dropped, counted and told', async () =
   expect(seen).toContain('event: dropped\ndata: {"count":')
 })
 
-test('a reader that takes nothing for a minute is gone', async () => {
+test('a client that reads nothing for a minute is disconnected', async () => {
   let sink: EventSink
   await start((_request, given) => {
     sink = given
@@ -85,7 +85,7 @@ test('a reader that takes nothing for a minute is gone', async () => {
   })
   await open()
   const text = 'x'.repeat(1_000_000)
-  // Until the kernel's buffers are full as well.
+  // Send until the kernel's buffers are full too.
   await vi.waitFor(() => {
     sink.send('message', { text })
     expect(sink.send('message', { text })).toBe(false)
@@ -96,7 +96,7 @@ test('a reader that takes nothing for a minute is gone', async () => {
   await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
 })
 
-test('a route that refuses is answered with a status, and one that ends, ends', async () => {
+test('a route can reject a stream with a status, or end it', async () => {
   let refuse = true
   await start(async (_request, sink) => {
     if (refuse) throw new BrokerError('NOT_FOUND', 'There is no news')
@@ -111,18 +111,18 @@ test('a route that refuses is answered with a status, and one that ends, ends', 
   await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
 })
 
-test('a node has so many readers at most, and its stop ends them', async () => {
+test('the number of streams is limited, and stopping the node ends them', async () => {
   await start(() => ended)
   const readers = await Promise.all(Array.from({ length: 256 }, () => open()))
   const refused = await open()
   expect(refused.response.status).toBe(503)
-  expect(await refused.next()).toContain('256 are open on this node')
+  expect(await refused.next()).toContain('this node already has 256 open')
   await api.stop()
   expect(await readers[0]!.next()).toBeUndefined()
   await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(256))
 })
 
-test('a tenant that has all readers leaves room for others', async () => {
+test('a tenant that uses all streams loses one to another tenant', async () => {
   await start(() => ended)
   const readers = await Promise.all(Array.from({ length: 256 }, () => open('/tenants/acme/news')))
   expect((await open('/tenants/acme/news')).response.status).toBe(503)

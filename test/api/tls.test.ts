@@ -15,7 +15,7 @@ import { openTestApi, token } from './helpers.ts'
 const authority = new Authority()
 afterAll(() => authority.remove())
 
-test('with a certificate it is HTTPS, and a changed certificate is used without a restart', async () => {
+test('a certificate enables HTTPS, and is reloaded without a restart', async () => {
   const folder = temporaryFolder()
   const files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
   const use = (name: string) => {
@@ -50,7 +50,7 @@ test('with a certificate it is HTTPS, and a changed certificate is used without 
   expect(clock.pending).toBe(0)
 })
 
-test('a certificate that is of no use stops the start; tokens without one are warned of', async () => {
+test('an unusable certificate prevents the start, and tokens without TLS log a warning', async () => {
   await expect(openTestApi({ tls: { cert: '/nowhere.pem', key: '/nowhere.pem' } })).rejects.toThrow(
     'api.tls.cert: cannot read "/nowhere.pem": ENOENT',
   )
@@ -63,7 +63,7 @@ test('a certificate that is of no use stops the start; tokens without one are wa
   ])
 })
 
-test('the command line knows a node by its certificate, whoever signed it', async () => {
+test('the CLI recognizes a node by its certificate, regardless of the issuer', async () => {
   const { cert, key } = authority.issue('node', '/CN=elsewhere')
   const other = authority.issue('other', '/CN=elsewhere')
   const broker = await startBroker({ set: [`api.tls.cert=${cert}`, `api.tls.key=${key}`] })

@@ -9,7 +9,7 @@ beforeEach(() => {
   vi.doUnmock(LIBRARY)
 })
 
-test('what requests are held against is loaded soon after the start: later its files may be those of another version', async () => {
+test('the validator is preloaded soon after the start, before an upgrade can replace its files', async () => {
   const loaded = vi.fn(() => ({ Ajv2020: class {} }))
   vi.doMock(LIBRARY, loaded)
   const { openTestApi } = await import('./helpers.ts')
@@ -21,7 +21,7 @@ test('what requests are held against is loaded soon after the start: later its f
   await api.stop()
 })
 
-test('where it could not be loaded, the next request tries again', async () => {
+test('if the validator fails to load, the next request tries again', async () => {
   vi.doMock(LIBRARY, () => {
     throw new Error('Cannot find module')
   })

@@ -1,4 +1,4 @@
-/** The dashboard and the alerts, against the metrics that there are; promtool reads them where it is installed. */
+/** Checks the dashboard and alerts against the documented metrics, and with promtool if it is installed. */
 import { spawnSync } from 'node:child_process'
 import { afterAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
@@ -18,7 +18,7 @@ const variables: string[] = dashboard.templating.list.flatMap(
   ({ query }: Document) => /\((.+)\)/.exec(query)?.[1] ?? [],
 )
 
-/** What Prometheus adds to every figure. */
+/** Labels that Prometheus adds to every series. */
 const ADDED = ['instance', 'job']
 const labels = new Map(
   TABLE.flatMap(({ name, type, labels }): [string, string[]][] => {
@@ -32,7 +32,7 @@ const labels = new Map(
   }),
 )
 
-/** Names of metrics and labels that are not there. */
+/** Returns the metrics and labels in an expression that do not exist. */
 function unknownIn(expression: string): string[] {
   const unknown: string[] = []
   const known = new Set<string>()
@@ -47,7 +47,7 @@ function unknownIn(expression: string): string[] {
   return [...unknown, ...grouped.filter((label) => !known.has(label))]
 }
 
-test('every metric and label that they name exists', () => {
+test('every metric and label in the dashboard and alerts exists', () => {
   const expressions = [...alerts.map(({ expr }) => expr), ...shown, ...series, ...variables]
   expect(expressions.length).toBeGreaterThan(100)
   expect(expressions.flatMap(unknownIn)).toEqual([])
@@ -56,7 +56,7 @@ test('every metric and label that they name exists', () => {
   ])
 })
 
-test('every alert says what to do, and is shown to fire', () => {
+test('every alert has a remedy and a test that fires it', () => {
   const fired = scenes.at(-1)!.promql_expr_test[0].exp_samples.map(({ labels }: Document) => /"(.+)"/.exec(labels)![1])
   expect(alerts.map(({ alert }) => alert)).toEqual(fired)
   for (const { labels, annotations } of alerts) {
@@ -65,7 +65,7 @@ test('every alert says what to do, and is shown to fire', () => {
   }
 })
 
-test('Prometheus asks the port that nodes have', () => {
+test('Prometheus scrapes the API port of the example nodes', () => {
   const { api } = configOf('deploy/three-hosts/flockmq.yml', SECRETS)
   const [{ static_configs: nodes }] = yamlOf('observability/prometheus.yml').scrape_configs
   for (const target of nodes[0].targets) expect(target).toMatch(new RegExp(`:${api.port}$`))
@@ -77,7 +77,7 @@ const promtool = (...args: string[]) => {
 }
 
 describe.skipIf(promtool('--version').status !== 0)("promtool (skipped without Debian's prometheus)", () => {
-  test('reads the configuration, and sees each alert fire', () => {
+  test('accepts the configuration, and every alert fires in its test', () => {
     expect(promtool('check', 'config', '--syntax-only', 'deploy/observability/prometheus.yml')).toMatchObject({
       status: 0,
     })
@@ -87,7 +87,7 @@ describe.skipIf(promtool('--version').status !== 0)("promtool (skipped without D
     expect(status).toBe(0)
   })
 
-  test('understands what the dashboard asks for', () => {
+  test('accepts the dashboard queries', () => {
     const rules = shown.map((expr, i) => ({ record: `shown:${i}`, expr: expr.replaceAll('$__rate_interval', '1m') }))
     const file = writtenAs('shown.yml', stringify({ groups: [{ name: 'shown', rules }] }))
     expect(promtool('check', 'rules', file)).toMatchObject({

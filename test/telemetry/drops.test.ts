@@ -1,4 +1,4 @@
-/** What a full queue gives up is told once, whichever side gives way. */
+/** A message dropped from a full queue is counted once, with either drop policy. */
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
@@ -11,7 +11,7 @@ beforeAll(async () => {
 })
 afterAll(() => broker?.stop())
 
-test.each(['oldest', 'newest'])('a queue that gives up its %s messages counts each once', async (tenant) => {
+test.each(['oldest', 'newest'])('a queue that drops its %s messages counts each once', async (tenant) => {
   const url = `mqtt://127.0.0.1:${broker.port}`
   const username = `${tenant}/x`
   const absent = await connectAsync(url, { username, clientId: `absent-${tenant}`, clean: false })

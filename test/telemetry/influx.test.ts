@@ -18,7 +18,7 @@ afterEach(() => {
   for (const end of ends.splice(0)) end()
 })
 
-test('figures become lines: labels are tags, and what the protocol cannot say is left out', () => {
+test('metrics become lines with labels as tags, and unrepresentable values are omitted', () => {
   const writer = new LineWriter({ node: 'n 1' }, 1_700_000_000_000)
   const seconds = new Histogram([0.1, 1])
   for (const value of [0.05, 0.5, 5]) seconds.observe(value)
@@ -42,7 +42,7 @@ test('figures become lines: labels are tags, and what the protocol cannot say is
 interface Database {
   url: string
   requests: { authorization: string | undefined; body: string }[]
-  /** Answers from now on; 0: none. */
+  /** The status of future responses. 0 sends no response. */
   status: number
   headers: Record<string, string>
   body: string
@@ -54,7 +54,7 @@ async function database(): Promise<Database> {
   const requests: Database['requests'] = []
   const server: Server = createServer(async (request, response) => {
     const body = await text(request).catch(() => null)
-    if (body === null) return // it gave up
+    if (body === null) return // the client aborted the request
     requests.push({ authorization: request.headers.authorization, body })
     if (found.status !== 0) response.writeHead(found.status, found.headers).end(found.body)
     server.emit('taken')
@@ -74,7 +74,7 @@ async function database(): Promise<Database> {
   return found
 }
 
-/** Periods and waits before another attempt are 10 ms; the 10 s for an answer are `answerMs`. */
+/** A clock that shortens periods and retry delays to 10 ms, and the 10 s request timeout to `answerMs`. */
 const quick = (answerMs: number, delays: number[]): Clock => {
   const after: Clock['after'] = (ms, callback) => {
     delays.push(ms)
@@ -112,7 +112,7 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
   return { push, told, count, delays }
 }
 
-test('they are pushed each period, with the token, in requests of 5,000 lines', async () => {
+test('metrics are pushed every period, with the token, in requests of 5,000 lines', async () => {
   const influx = await database()
   const { told } = pushTo(influx.url, { lines: 7_000 })
   await influx.until(3)
@@ -124,7 +124,7 @@ test('they are pushed each period, with the token, in requests of 5,000 lines', 
   expect(told).toEqual([])
 })
 
-test('what a database cannot take now comes again, in order, and one line tells of it', async () => {
+test('batches that fail temporarily are retried in order, and the failure is logged once', async () => {
   const influx = await database()
   influx.status = 503
   const { told } = pushTo(influx.url)
@@ -136,11 +136,11 @@ test('what a database cannot take now comes again, in order, and one line tells 
   expect(rounds.slice(0, 4)).toEqual([1, 1, 1, 1])
   expect([...new Set(rounds)]).toEqual(Array.from({ length: new Set(rounds).size }, (_, i) => i + 1))
   expect(told).toHaveLength(2)
-  expect(told[0]).toContain('it answered 503: a long story')
+  expect(told[0]).toContain('responded with status 503: a long story')
   expect(told.join()).not.toContain('secret')
 })
 
-test('what it refuses is lost, and counted', async () => {
+test('rejected batches are dropped and counted', async () => {
   const influx = await database()
   influx.status = 400
   const refused = pushTo(influx.url)
@@ -169,18 +169,18 @@ test('credentials that an error page repeats stay out of the log', async () => {
   expect(told).toEqual([expect.stringContaining('No /write?db=x&p=******** for me:********, Token ********')])
 })
 
-test('one that does not answer in time is asked again', async () => {
+test('a request that times out is retried', async () => {
   const influx = await database()
   influx.status = 0
   const { told } = pushTo(influx.url, { answerMs: 50 })
   await influx.until(2)
-  expect(told).toEqual([expect.stringContaining('It did not answer in time')])
+  expect(told).toEqual([expect.stringContaining('request timed out')])
 })
 
-test('while one is away 16 MiB wait; the oldest beyond them are lost', async () => {
+test('16 MiB are buffered during an outage, and the oldest batches beyond that are dropped', async () => {
   const influx = await database()
   influx.status = 0
-  // With the reader's own figure they fill one request.
+  // Together with the reader's own metric, the lines fill one request.
   const { count } = pushTo(influx.url, { lines: 4_999, label: 'x'.repeat(1_000) })
   await vi.waitUntil(() => influx.requests.length === 1 && count('lost') >= 5_000, { timeout: 30_000, interval: 5 })
   influx.status = 204
@@ -193,7 +193,7 @@ test('while one is away 16 MiB wait; the oldest beyond them are lost', async () 
 
 const hasInfluxd = spawnSync('influxd', ['version']).status === 0
 
-test.skipIf(!hasInfluxd)("InfluxDB itself has the figures (skipped without Debian's influxdb)", async () => {
+test.skipIf(!hasInfluxd)("a real InfluxDB stores the metrics (skipped without Debian's influxdb)", async () => {
   const folder = mkdtempSync('/tmp/flockmq-influx-')
   const [http, rpc] = await freePorts(2)
   const influxd = spawn('influxd', ['-config', '/dev/null'], {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { namingLog } from '../../src/telemetry/member-name-logger.ts'
 
-test('hosts have their names in sentences, and their ids in fields', () => {
+test('node ids become names in the message and stay ids in the fields', () => {
   const lines: [string, object, string][] = []
   const keep = (level: string) => (fields: object, message: string) => void lines.push([level, fields, message])
   const log = namingLog(

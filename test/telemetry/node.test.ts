@@ -1,4 +1,4 @@
-/** What a real node tells of itself, against what the README promises. */
+/** Checks the metrics and `$SYS` topics of a running node against docs/metrics.md. */
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -8,11 +8,11 @@ import { text } from 'node:stream/consumers'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
-import { NEEDS, type Row, TABLE } from './table.ts'
+import { pageWithHelp, type Row, SECTIONS, TABLE } from './table.ts'
 
 let broker: TestBroker
 let client: MqttClient
-/** Takes what the node pushes. */
+/** A fake InfluxDB that receives the node's pushes. */
 const influx = createServer(async (request, response) => {
   const lines = await text(request)
   response.writeHead(204).end()
@@ -34,12 +34,12 @@ afterAll(async () => {
   influx.close().closeAllConnections()
 })
 
-type Exposed = Omit<Row, 'need'>
+type Exposed = Omit<Row, 'section'>
 
-const figures = async () => (await fetch(`${broker.api}/metrics`)).text()
+const metricsText = async () => (await fetch(`${broker.api}/metrics`)).text()
 
 async function scrape(): Promise<Exposed[]> {
-  return (await figures()).split('# HELP ').flatMap((part) => {
+  return (await metricsText()).split('# HELP ').flatMap((part) => {
     const [, name, help, type] = /^(flockmq_\w+) (.*?)\.?\n# TYPE \w+ (\w+)\n/.exec(part) ?? []
     if (name === undefined) return []
     const labels = new Set([...part.matchAll(/[{,](\w+)="/g)].map(([, label]) => label!))
@@ -48,56 +48,59 @@ async function scrape(): Promise<Exposed[]> {
   })
 }
 
-test('the table of the README has every metric, with its type, its labels and its meaning', async () => {
+test('the reference has every metric, with its type, labels and help text', async () => {
   await client.subscribeAsync('a/#', { qos: 1 })
   await client.publishAsync('a/b', 'x', { qos: 1, retain: true })
   const exposed = await scrape()
   expect(exposed.length).toBeGreaterThan(150)
   expect(exposed.map(({ name }) => name)).toContain('flockmq_tenant_sessions')
-  const rows = new Map(TABLE.map(({ need: _, ...row }) => [row.name, row]))
-  for (const metric of exposed) expect(rows.get(metric.name)).toEqual(metric)
+  const rows = new Map(TABLE.map(({ name, type, labels }) => [name, { name, type, labels }]))
+  for (const { name, type, labels } of exposed) expect(rows.get(name)).toEqual({ name, type, labels })
+  // Run this test with `-u` to copy changed help texts into the page.
+  const help = new Map(exposed.map(({ name, meaning }) => [name, meaning]))
+  await expect(pageWithHelp(help)).toMatchFileSnapshot('../../docs/metrics.md')
 
-  // What this node has no reason to tell is named in the source.
+  // Metrics that this node does not export in this configuration must at least appear in the source.
   const files = readdirSync('src', { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
   const source = files.map((file) => readFileSync(`src/${file}`, 'utf8')).join('')
-  const told = new Set(exposed.map(({ name }) => name))
-  expect([...rows.keys()].filter((name) => !told.has(name) && !source.includes(`'${name}'`))).toEqual([])
+  const exported = new Set(exposed.map(({ name }) => name))
+  expect([...rows.keys()].filter((name) => !exported.has(name) && !source.includes(`'${name}'`))).toEqual([])
 })
 
 test('retained messages are counted by tenant', async () => {
   const owner = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'shop/u' })
   for (const topic of ['a', 'b']) await owner.publishAsync(topic, 'x', { qos: 1, retain: true })
   await owner.endAsync()
-  expect(await figures()).toMatch(/^flockmq_tenant_retain_topics{tenant="shop"} 2$/m)
-  expect(await figures()).toMatch(/^flockmq_tenant_retain_bytes{tenant="shop"} [1-9]\d+$/m)
+  expect(await metricsText()).toMatch(/^flockmq_tenant_retain_topics{tenant="shop"} 2$/m)
+  expect(await metricsText()).toMatch(/^flockmq_tenant_retain_bytes{tenant="shop"} [1-9]\d+$/m)
 })
 
-test('failed logins are counted by tenant, and strangers add no names', async () => {
+test('failed logins are counted by tenant, and unknown tenants add no label values', async () => {
   const login = (username: string) => connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username, reconnectPeriod: 0 })
   await (await login('acme/u')).endAsync()
   for (const tenant of ['acme', 'made-up', '(other)']) await expect(login(`${tenant}/bad`)).rejects.toThrow()
-  expect((await figures()).match(/^flockmq_tenant_auth_failures_total.*/gm)).toEqual([
+  expect((await metricsText()).match(/^flockmq_tenant_auth_failures_total.*/gm)).toEqual([
     'flockmq_tenant_auth_failures_total{tenant="(other)"} 2',
     'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
   ])
-  expect(await figures()).not.toContain('made-up')
+  expect(await metricsText()).not.toContain('made-up')
 })
 
 const hasPromtool = spawnSync('promtool', ['--version']).status === 0
 
 test.skipIf(!hasPromtool)("promtool finds no fault in a scrape (skipped without Debian's prometheus)", async () => {
   const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], {
-    input: await figures(),
+    input: await metricsText(),
     encoding: 'utf8',
   })
   expect({ status, said: stdout + stderr }).toEqual({ status: 0, said: '' })
 })
 
-test('each metric answers a need, and each need has one', () => {
-  expect([...new Set(TABLE.map(({ need }) => need))].sort()).toEqual([...NEEDS].sort())
+test('every metric is in a section of the reference, and every section has a metric', () => {
+  expect([...new Set(TABLE.map(({ section }) => section))].sort()).toEqual([...SECTIONS].sort())
 })
 
-test('clients of the chosen tenant read $SYS topics, and no others', async () => {
+test('only clients of the configured tenant receive $SYS topics', async () => {
   const operator = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'ops/me' })
   const wanted = new Set(['$SYS/broker/clients/connected 2', '$SYS/broker/nodes/n1/clients/connected 2'])
   const others: string[] = []
@@ -110,7 +113,7 @@ test('clients of the chosen tenant read $SYS topics, and no others', async () =>
     })
     operator.subscribe('$SYS/#')
   })
-  // Retained: whoever comes later has them at once.
+  // The values are retained, so a later subscriber gets them immediately.
   const late = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'ops/late' })
   const retained = new Promise((resolve) => late.once('message', (_topic, _payload, { retain }) => resolve(retain)))
   await late.subscribeAsync('$SYS/broker/version')
@@ -119,7 +122,7 @@ test('clients of the chosen tenant read $SYS topics, and no others', async () =>
   for (const one of [operator, late]) await one.endAsync()
 })
 
-test('the figures of /metrics are pushed, with the name of the node', async () => {
+test("the metrics are pushed to InfluxDB with the node's name", async () => {
   const [lines] = await once(influx, 'lines')
   expect(lines).toMatch(/^flockmq_node_ready,node=n1 value=1 \d{19}$/m)
   expect(lines).toMatch(/^flockmq_mqtt_connections,node=n1 value=\d+ \d{19}$/m)

@@ -3,7 +3,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { sparingLog } from '../../src/telemetry/rate-limited-logger.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 
-test('of warnings for each of many clients some are written, and how many are not', () => {
+test('repeated warnings are rate limited, and the suppressed ones are counted', () => {
   const lines: [object, string][] = []
   let nowMs = 0
   const warn = (fields: object, message: string) => void lines.push([fields, message])

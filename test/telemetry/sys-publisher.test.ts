@@ -8,7 +8,7 @@ import { readFigures } from '../../src/telemetry/node-stats.ts'
 import { SysPublisher } from '../../src/telemetry/sys-publisher.ts'
 import { World } from '../sim/world.ts'
 
-/** Nodes `a`, `b`, ... that answer each other at once; those in `enabled` are to publish. */
+/** Nodes `a`, `b`, ... that respond to each other immediately. Those in `enabled` have `$SYS` enabled. */
 function clusterOf(names: string, enabled: string) {
   const world = new World({ seed: 1 })
   const answerers = new Map<string, Answerer>()
@@ -46,7 +46,7 @@ function clusterOf(names: string, enabled: string) {
     })
     publisher.start()
   }
-  /** Who published in the next period, and what of a topic. */
+  /** Runs the next period and returns which nodes published the topic, with the tenant and value. */
   const next = async (topic: string) => {
     published.length = 0
     await world.run(10_000)
@@ -56,7 +56,7 @@ function clusterOf(names: string, enabled: string) {
   return { next, dead, published }
 }
 
-test('one node publishes for all: the first of those that are to', async () => {
+test('only the enabled node with the lowest id publishes', async () => {
   const cluster = clusterOf('abcd', 'bd')
   expect(await cluster.next('clients/connected')).toEqual(['b ops 4'])
   expect(await cluster.next('nodes/count')).toEqual(['b ops 4'])
@@ -69,7 +69,7 @@ test('one node publishes for all: the first of those that are to', async () => {
   expect(await cluster.next('clients/connected')).toEqual(['b ops 4'])
 })
 
-test('by default nobody does', async () => {
+test('no node publishes by default', async () => {
   const cluster = clusterOf('abc', '')
   expect(await cluster.next('clients/connected')).toEqual([])
   expect(cluster.published).toEqual([])

@@ -28,12 +28,12 @@ test('values are sums over the nodes, under the names that mosquitto uses', () =
   })
 })
 
-test('a load is what comes in a minute; it follows sooner the shorter its span, and a new start takes nothing away', () => {
+test('loads are per-minute moving averages, and a node restart does not reduce them', () => {
   const topics = new SysTopics()
   const load = (values: Record<string, string>, span: number) => Number(values[`load/messages/received/${span}min`])
   let values = topics.look(told({ a: {}, b: { messagesReceived: 1_000_000 } }), '', 0)
   for (let period = 1; period <= 60; period++) {
-    // 10 a second at a; b began anew, and has counted 600 since.
+    // Node a receives 10 per second. Node b restarted and has counted 600 since.
     const b = { messagesReceived: period < 60 ? 1_000_000 : 600 }
     values = topics.look(told({ a: { messagesReceived: period * 100 }, b }), '', period * 10_000)
     if (period === 6) {
@@ -42,7 +42,7 @@ test('a load is what comes in a minute; it follows sooner the shorter its span, 
     }
   }
   expect(load(values, 1)).toBeCloseTo(600 + 3_600 * (1 - Math.exp(-1 / 6)), 0)
-  // Who is heard for the first time has counted for long: that is no load.
+  // The first sample of a node holds its whole history, and must not count as load.
   values = topics.look(told({ c: { messagesReceived: 1e9 } }), '', 610_000)
   expect(load(values, 1)).toBeLessThan(1_000)
 })

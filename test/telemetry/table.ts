@@ -1,3 +1,4 @@
+/** Parses the metric reference in docs/metrics.md. */
 import { readFileSync } from 'node:fs'
 
 export interface Row {
@@ -5,16 +6,35 @@ export interface Row {
   type: string
   labels: string[]
   meaning: string
-  need: string
+  section: string
 }
 
-const README = readFileSync('src/telemetry/README.md', 'utf8')
-const ROW = /^\| `(flockmq_\w+)` \| (\w+) \| ([\w, ]*?) ?\| (.+) \| ([\w-]+) \|$/gm
+const PAGE = readFileSync('docs/metrics.md', 'utf8')
+const ROW = /^\| `(flockmq_\w+)` \| (\w+) \| ([\w, ]*?) ?\| (.+) \|$/gm
 
-/** The metrics that the README tells of. */
-export const TABLE: readonly Row[] = [...README.matchAll(ROW)].map(([, name, type, labels, meaning, need]) => {
-  return { name: name!, type: type!, labels: labels === '' ? [] : labels!.split(', '), meaning: meaning!, need: need! }
-})
+const sections = PAGE.split('\n## Metric reference\n')[1]!
+  .split('\n### ')
+  .map((text, index) => ({ title: index === 0 ? '' : text.split('\n', 1)[0]!, text }))
 
-/** The needs that it explains. */
-export const NEEDS: readonly string[] = [...README.matchAll(/^\| ([\w-]+) \| .+\? \|$/gm)].map(([, need]) => need!)
+/** The documented metrics. `section` is empty for a row that is above the first heading. */
+export const TABLE: readonly Row[] = sections.flatMap(({ title, text }) =>
+  [...text.matchAll(ROW)].map(([, name, type, labels, meaning]) => {
+    return {
+      name: name!,
+      type: type!,
+      labels: labels === '' ? [] : labels!.split(', '),
+      meaning: meaning!,
+      section: title,
+    }
+  }),
+)
+
+/** The headings of the reference. */
+export const SECTIONS: readonly string[] = sections.slice(1).map(({ title }) => title)
+
+/** Returns the page with the given help texts, by metric name, in place of the current descriptions. */
+export function pageWithHelp(help: ReadonlyMap<string, string>): string {
+  return PAGE.replace(ROW, (row, name: string, _type, _labels, meaning: string) => {
+    return `${row.slice(0, -`${meaning} |`.length)}${help.get(name) ?? meaning} |`
+  })
+}

@@ -12,7 +12,7 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
   return { name, id: `id-${name}`, state: i === 2 ? 'dead' : 'alive', self: i === 0, roles: ['dist'] }
 }) as unknown as Member[]
 
-/** Two nodes that live, whose questions reach each other. */
+/** Two live nodes that can send admin requests to each other. */
 function flock() {
   const answerers = new Map<string, Map<string, Answerer>>()
   const names = new Names(() => MEMBERS)
@@ -49,7 +49,7 @@ function flock() {
   })
 }
 
-test('the log of one node or of all says more, and as much as configured again', async () => {
+test('the log level can be set on one node or all, and reset to the configured one', async () => {
   const [one, two] = flock()
   const silent = [{ node: 'n3', error: 'it is dead' }]
   expect(await one!.levels.set({ level: 'debug', node: 'n2' })).toEqual({
@@ -63,10 +63,10 @@ test('the log of one node or of all says more, and as much as configured again',
   await two!.levels.set({ level: null, node: null })
   const both = ['n1', 'n2'].map((node) => ({ node, level: 'info', configured: 'info' }))
   expect(await one!.levels.list()).toEqual({ nodes: both, silent })
-  await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('There is no node "n9"')
+  await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('Unknown node "n9"')
 })
 
-test('whichever node is asked, the one that is named is drained, and served from again', async () => {
+test('any node can drain the named node and cancel the drain', async () => {
   const [one, two] = flock()
   const left = { connections: 5, leaders: 2 }
   expect(await one!.drain.begin('n2', 7)).toEqual({ node: 'n2', id: 'id-n2', draining: true, ...left })
@@ -77,7 +77,7 @@ test('whichever node is asked, the one that is named is drained, and served from
   expect((await one!.drain.info('n1')).draining).toBe(false)
   expect(await one!.drain.cancel('n2')).toMatchObject({ draining: false })
   expect(two!.done.slice(-2)).toEqual(['reopen', 'back'])
-  const refusal = 'Cannot drain n1: no other node that is ready could serve its clients'
+  const refusal = 'Cannot drain n1: no other node is ready to serve its clients'
   await expect(two!.drain.begin('id-n1', null)).rejects.toThrow(refusal)
   await expect(one!.drain.begin('n2', 0)).rejects.toThrow('"perSecond" must be an integer from 1')
 })

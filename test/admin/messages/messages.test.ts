@@ -12,16 +12,16 @@ import { Harness } from '../../mqtt/connection/harness.ts'
 import { figuresOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
 
-/** A front end in memory with the routes of messages: `ask('POST /publish', { body })`. */
-class Desk {
+/** An in-memory broker with the message routes. Call them as `ask('POST /publish', { body })`. */
+class TestNode {
   readonly harness: Harness
   readonly ranges = new LocalRanges()
-  /** What other nodes ask of this one. */
+  /** Handles admin requests from other nodes. */
   asked: Answerer = () => ({})
   readonly routes: ApiRoute[]
 
-  /** @param through the node that publishes for this one, which then has no clients */
-  constructor(settings: Partial<TenantSettings> = {}, through: Desk | null = null, throttle?: ThrottlePlugin) {
+  /** @param through the node to forward publishes to, as a node without the `mqtt` role does */
+  constructor(settings: Partial<TenantSettings> = {}, through: TestNode | null = null, throttle?: ThrottlePlugin) {
     this.harness = new Harness({ settings, ...(throttle && { throttle }) })
     const { router, table, traffic, clock } = this.harness
     this.routes = messageRoutes({
@@ -46,7 +46,7 @@ class Desk {
     return this
   }
 
-  /** What the route answers, or the code and the message of its error. */
+  /** Returns the route's response, or its error as `CODE: message`. */
   async ask(route: string, request: { body?: unknown; query?: Record<string, unknown>; role?: 'read' } = {}) {
     const found = this.#find(route)
     if (!('answer' in found)) throw new Error(`${route} is a stream`)
@@ -77,12 +77,12 @@ class Desk {
   }
 }
 
-/** Notes the events it is told, as `event topic payload`. */
+/** Records the events that it receives, as `event topic payload`. */
 class Reader implements EventSink {
   readonly told: string[] = []
   readonly data: Record<string, unknown>[] = []
   stop: () => void = () => {}
-  /** Until then it takes nothing more; null: it does. */
+  /** If set, the send buffer counts as full until this promise resolves. */
   emptied: Promise<void> | null = null
 
   send(event: string, data: object): boolean {
@@ -104,16 +104,16 @@ class Reader implements EventSink {
 const SUCCESS = { reasonCode: 0, reason: 'success' }
 const NOBODY = { reasonCode: 16, reason: 'no matching subscribers' }
 
-test('a published message comes to clients with all that was given, and to readers in the same words', async () => {
-  const desk = await new Desk().start()
-  const client = await desk.harness.subscriber('a/#', 1)
-  const reader = await desk.watch({ filter: 'a/#' })
+test('a published message reaches clients with all its properties, and streams with the same JSON fields', async () => {
+  const node = await new TestNode().start()
+  const client = await node.harness.subscriber('a/#', 1)
+  const reader = await node.watch({ filter: 'a/#' })
   const properties = {
     ...{ payloadFormatIndicator: 1, contentType: 'text/plain', responseTopic: 'r/1', correlationDataBase64: '/w==' },
     userProperties: { source: 'erp', tag: ['x', 'y'] },
   } as const
   const body = { topic: 'a/b', payload: 'grün', qos: 1, expirySeconds: 60, clientId: 'shop', ...properties }
-  expect(await desk.ask('POST /publish', { body })).toEqual(SUCCESS)
+  expect(await node.ask('POST /publish', { body })).toEqual(SUCCESS)
 
   const got = await client.expect('publish')
   expect(got).toMatchObject({ topic: 'a/b', payload: Buffer.from('grün'), qos: 1, retain: false })
@@ -129,8 +129,8 @@ test('a published message comes to clients with all that was given, and to reade
   expect(reader.data).toEqual([{ ...body, bytes: 5, retain: false, time: expect.stringMatching(/^\d{4}-.*Z$/) }])
 })
 
-test('what no client may publish is refused, with the reason that it would get', async () => {
-  const desk = await new Desk({
+test('a message that no client could publish is rejected with the same reason', async () => {
+  const node = await new TestNode({
     ...{ maximumQos: 1, retainEnabled: false, packetBytesMax: 1024, topicLevelsMax: 3 },
     rejectControlCharacters: true,
   }).start()
@@ -138,21 +138,24 @@ test('what no client may publish is refused, with the reason that it would get',
     [{ topic: 'a/#' }, /"a\/#": topic name invalid/],
     [{ topic: 'a/b/c/d' }, /topic name invalid/],
     [{ topic: 'a\u009b' }, /topic name invalid; the topic contains a control character/],
-    [{ topic: '$SYS/broker/uptime' }, /not authorized; the broker alone publishes there/],
-    [{ topic: 'a', qos: 2 }, /qos not supported; the tenant's highest is 1/],
+    [{ topic: '$SYS/broker/uptime' }, /not authorized; the topic is reserved for the broker/],
+    [{ topic: 'a', qos: 2 }, /qos not supported; the tenant's maximum QoS is 1/],
     [{ topic: 'a', retain: true }, /retain not supported/],
-    [{ topic: 'a', payload: 'x'.repeat(1018) }, /packet too large; it has 1025 bytes as a packet, allowed are 1024/],
+    [
+      { topic: 'a', payload: 'x'.repeat(1018) },
+      /packet too large; the packet would be 1025 bytes, but the limit is 1024/,
+    ],
     [{ topic: 'a', payloadBase64: '/w==', payloadFormatIndicator: 1 }, /payload format invalid/],
     [{ topic: 'a', payloadBase64: 'no!' }, /"payloadBase64" is not base64/],
-    [{ topic: 'a', payload: 'x', payloadBase64: '' }, /exclude each other/],
-    [{ topic: 'a', contentType: 'a\0b' }, /"contentType" holds U\+0000/],
+    [{ topic: 'a', payload: 'x', payloadBase64: '' }, /are mutually exclusive/],
+    [{ topic: 'a', contentType: 'a\0b' }, /"contentType" contains U\+0000/],
     [{ topic: 'a', contentType: 'ü'.repeat(40_000) }, /"contentType" is over 65535 bytes/],
-    [{ topic: 'a', responseTopic: 'a/+' }, /"responseTopic" is no topic name/],
+    [{ topic: 'a', responseTopic: 'a/+' }, /"responseTopic" is not a valid topic name/],
   ]
   for (const [body, expected] of refusals) {
-    expect(await desk.ask('POST /publish', { body })).toMatch(expected)
+    expect(await node.ask('POST /publish', { body })).toMatch(expected)
   }
-  expect(await desk.ask('POST /publish', { body: { topic: 'a', payload: 'x'.repeat(1017) } })).toEqual(NOBODY)
+  expect(await node.ask('POST /publish', { body: { topic: 'a', payload: 'x'.repeat(1017) } })).toEqual(NOBODY)
 })
 
 test.each([
@@ -162,43 +165,40 @@ test.each([
   ['inboundMessagesPerSecond', 8, 'PUT /retained/message', true],
   ['retainSetsPerSecond', 8, 'PUT /retained/message', true],
   ['retainSetBytesPerSecond', 1_000, 'PUT /retained/message', true],
-])(
-  'above its %s of %d a tenant is refused by %s, until there is room again',
-  async (resource, limit, route, retain) => {
-    const desk = await new Desk({ [`${resource}Max`]: limit }).start()
-    const send = () => desk.ask(route, { body: { topic: 'a', payload: 'x'.repeat(100), retain } })
-    for (let i = 0; i < 3; i++) expect(await send()).toBeTypeOf('object')
-    expect(await send()).toMatch(new RegExp(`^QUOTA_EXCEEDED: .* has used up its ${resource};`))
-    const plain = await desk.ask('POST /publish', { body: { topic: 'a' } })
-    expect(typeof plain).toBe(resource.startsWith('retain') ? 'object' : 'string')
-    await desk.harness.run(1_100)
-    expect(await send()).toBeTypeOf('object')
-    expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
-  },
-)
+])('above its %s of %d, a tenant is rejected by %s until the quota refills', async (resource, limit, route, retain) => {
+  const node = await new TestNode({ [`${resource}Max`]: limit }).start()
+  const send = () => node.ask(route, { body: { topic: 'a', payload: 'x'.repeat(100), retain } })
+  for (let i = 0; i < 3; i++) expect(await send()).toBeTypeOf('object')
+  expect(await send()).toMatch(new RegExp(`^QUOTA_EXCEEDED: .* has exceeded its quota ${resource};`))
+  const plain = await node.ask('POST /publish', { body: { topic: 'a' } })
+  expect(typeof plain).toBe(resource.startsWith('retain') ? 'object' : 'string')
+  await node.harness.run(1_100)
+  expect(await send()).toBeTypeOf('object')
+  expect(node.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
+})
 
-test('the throttle plugin has its say, of rates and of what is retained', async () => {
+test('the throttle plugin limits publish rates and retained messages', async () => {
   let lacking = 'retainTopics'
-  const desk = await new Desk({}, null, { hasResource: (_tenant, resource) => resource !== lacking }).start()
+  const node = await new TestNode({}, null, { hasResource: (_tenant, resource) => resource !== lacking }).start()
   const body = { topic: 'a', payload: 'x' }
-  expect(await desk.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* may retain no more/)
+  expect(await node.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* may retain no more/)
   lacking = 'inboundBytesPerSecond'
-  await desk.harness.run(300)
-  expect(await desk.ask('POST /publish/batch', { body: { messages: [body] } })).toMatchObject({
+  await node.harness.run(300)
+  expect(await node.ask('POST /publish/batch', { body: { messages: [body] } })).toMatchObject({
     outcomes: [{ reasonCode: 0x97, code: 'QUOTA_EXCEEDED' }],
   })
   lacking = ''
-  await desk.harness.run(300)
-  expect(await desk.ask('POST /publish', { body })).toEqual(NOBODY)
+  await node.harness.run(300)
+  expect(await node.ask('POST /publish', { body })).toEqual(NOBODY)
 })
 
-test('it is answered when it is stored, and a failure is told', async () => {
-  const desk = await new Desk().start()
-  const { harness } = desk
+test('a publish responds once it is persisted, and reports a storage failure', async () => {
+  const node = await new TestNode().start()
+  const { harness } = node
   await harness.subscriber('a', 1, { clientId: 'c', cleanStart: false, properties: { sessionExpiryInterval: 60 } })
   harness.inbox.inserts.shut()
   let answer: unknown = null
-  const asked = desk.ask('POST /publish', { body: { topic: 'a', qos: 1 } }).then((given) => {
+  const asked = node.ask('POST /publish', { body: { topic: 'a', qos: 1 } }).then((given) => {
     answer = given
   })
   await harness.until(() => harness.inbox.inserts.waiting === 1)
@@ -210,12 +210,12 @@ test('it is answered when it is stored, and a failure is told', async () => {
   expect(harness.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'c' as InboxId, qos: 1 }])
 
   harness.inbox.insertError = new BrokerError('NO_QUORUM', 'No majority')
-  expect(await desk.ask('POST /publish', { body: { topic: 'a', qos: 1 } })).toBe('NO_QUORUM: No majority')
+  expect(await node.ask('POST /publish', { body: { topic: 'a', qos: 1 } })).toBe('NO_QUORUM: No majority')
 })
 
-test('a batch is published in its order, and each has its outcome', async () => {
-  const desk = await new Desk().start()
-  const client = await desk.harness.subscriber('a/#')
+test('a batch is published in order, with a result per message', async () => {
+  const node = await new TestNode().start()
+  const client = await node.harness.subscriber('a/#')
   const messages = [{ topic: 'a/1', payload: '1' }, { topic: '#' }, { topic: 'b' }, { topic: 'a/2', payload: '2' }]
   const refused = {
     reasonCode: 0x90,
@@ -223,17 +223,17 @@ test('a batch is published in its order, and each has its outcome', async () => 
     code: 'INVALID_ARGUMENT',
     error: expect.any(String),
   }
-  expect(await desk.ask('POST /publish/batch', { body: { messages } })).toEqual({
+  expect(await node.ask('POST /publish/batch', { body: { messages } })).toEqual({
     failed: 1,
     outcomes: [SUCCESS, refused, NOBODY, SUCCESS],
   })
-  await desk.harness.settle()
+  await node.harness.settle()
   expect(client.payloads()).toEqual(['1', '2'])
 })
 
-test('over HTTP a message is as large as a packet may be, and a batch has room for as many as it may hold', async () => {
-  const desk = await new Desk().start()
-  const api = await openTestApi({ routes: desk.routes })
+test('the body limit fits a maximum-size message and a full batch', async () => {
+  const node = await new TestNode().start()
+  const api = await openTestApi({ routes: node.routes })
   const post = async (path: string, body: object) => {
     const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
     const answer = await fetch(`${api.address}/api/v1/tenants/default/${path}`, init)
@@ -247,26 +247,26 @@ test('over HTTP a message is as large as a packet may be, and a batch has room f
   await api.stop()
 })
 
-test('a node without clients has another one publish, and says where messages are to be read', async () => {
-  const other = await new Desk().start()
-  const desk = new Desk({}, other)
+test('a node without the mqtt role forwards publishes, and names the nodes that can stream', async () => {
+  const other = await new TestNode().start()
+  const node = new TestNode({}, other)
   const client = await other.harness.subscriber('a/#')
-  expect(await desk.ask('POST /publish', { body: { topic: 'a/1', payload: '1' } })).toEqual(SUCCESS)
-  expect(await desk.ask('POST /publish', { body: { topic: '#' } })).toMatch(/^INVALID_ARGUMENT: .*topic name invalid/)
+  expect(await node.ask('POST /publish', { body: { topic: 'a/1', payload: '1' } })).toEqual(SUCCESS)
+  expect(await node.ask('POST /publish', { body: { topic: '#' } })).toMatch(/^INVALID_ARGUMENT: .*topic name invalid/)
   const messages = [{ topic: 'a/2', payload: '2' }, { topic: 'b' }]
-  expect(await desk.ask('POST /publish/batch', { body: { messages } })).toEqual({
+  expect(await node.ask('POST /publish/batch', { body: { messages } })).toEqual({
     failed: 0,
     outcomes: [SUCCESS, NOBODY],
   })
   await other.harness.settle()
   expect(client.payloads()).toEqual(['1', '2'])
-  await expect(desk.watch({ filter: 'a' })).rejects.toThrow('no clients come to this node; ask n1')
+  await expect(node.watch({ filter: 'a' })).rejects.toThrow('this node serves no MQTT clients; use n1')
 })
 
-test('a reader gets each message once, until it leaves; of a flood it gets a part, and the number of the others', async () => {
-  const desk = await new Desk().start()
-  const { harness } = desk
-  const reader = await desk.watch({ filter: ['a/#', 'a/b', 'c', 'c'] })
+test('a stream gets each message once until it closes, and above its rate limit a count of the dropped ones', async () => {
+  const node = await new TestNode().start()
+  const { harness } = node
+  const reader = await node.watch({ filter: ['a/#', 'a/b', 'c', 'c'] })
   const publisher = await harness.connect()
   publisher.publish('a/b', '1')
   publisher.publish('c', '2', { qos: 1 })
@@ -291,10 +291,10 @@ test('a reader gets each message once, until it leaves; of a flood it gets a par
   expect(reader.told.at(-1)).toMatch(/^dropped/)
 })
 
-test('of a flood a slow reader learns the number too, once it has taken the rest', async () => {
-  const desk = await new Desk().start()
-  const { harness } = desk
-  const reader = await desk.watch({ filter: 'a' })
+test('a slow stream gets the dropped count once its buffer has drained', async () => {
+  const node = await new TestNode().start()
+  const { harness } = node
+  const reader = await node.watch({ filter: 'a' })
   const publisher = await harness.connect()
   let empty = () => {}
   reader.emptied = new Promise((resolve) => (empty = resolve))
@@ -306,43 +306,45 @@ test('of a flood a slow reader learns the number too, once it has taken the rest
   expect(reader.told).toEqual([expect.stringMatching(/^dropped \d+/)])
 })
 
-test('filters that cannot be read', async () => {
-  const desk = await new Desk().start()
-  await expect(desk.watch({})).rejects.toThrow('say which')
-  await expect(desk.watch({ filter: 'a#' })).rejects.toThrow('"a#" is no topic filter')
-  await expect(desk.watch({ filter: '$share/g/a' })).rejects.toThrow('is shared')
-  await expect(desk.watch({ filter: Array.from({ length: 65 }, (_, i) => `a/${i}`) })).rejects.toThrow('more than 64')
+test('invalid stream filters are rejected', async () => {
+  const node = await new TestNode().start()
+  await expect(node.watch({})).rejects.toThrow('give at least one topic filter')
+  await expect(node.watch({ filter: 'a#' })).rejects.toThrow('"a#" is not a valid topic filter')
+  await expect(node.watch({ filter: '$share/g/a' })).rejects.toThrow('is a shared subscription')
+  await expect(node.watch({ filter: Array.from({ length: 65 }, (_, i) => `a/${i}`) })).rejects.toThrow(
+    'exceed the limit of 64',
+  )
 })
 
-test('retained messages: set, listed in pages, shown, cleared', async () => {
-  const desk = await new Desk().start()
+test('retained messages can be set, listed in pages, shown and deleted', async () => {
+  const node = await new TestNode().start()
   for (const topic of ['a/1', 'a/2', 'a/3', 'b']) {
     const body = { topic, payload: `of ${topic}`, qos: 1 }
-    expect(await desk.ask('PUT /retained/message', { body })).toEqual({ result: 'stored' })
+    expect(await node.ask('PUT /retained/message', { body })).toEqual({ result: 'stored' })
   }
-  const first = (await desk.ask('GET /retained', { query: { filter: 'a/#', limit: '2' }, role: 'read' })) as Page
+  const first = (await node.ask('GET /retained', { query: { filter: 'a/#', limit: '2' }, role: 'read' })) as Page
   expect(first.messages.map(({ topic }) => topic)).toEqual(['a/1', 'a/2'])
   expect(first.messages[0]).toEqual({ topic: 'a/1', bytes: 6, qos: 1, retain: true, time: expect.any(String) })
   const query = { filter: 'a/#', after: first.next, payload: 'true' }
-  const second = (await desk.ask('GET /retained', { query })) as Page
+  const second = (await node.ask('GET /retained', { query })) as Page
   expect(second).toMatchObject({ messages: [{ topic: 'a/3', payload: 'of a/3' }], next: null })
-  expect(await desk.ask('GET /retained', { query, role: 'read' })).toMatch(/^NOT_AUTHORIZED/)
+  expect(await node.ask('GET /retained', { query, role: 'read' })).toMatch(/^NOT_AUTHORIZED/)
 
-  expect(await desk.ask('GET /retained/message', { query: { topic: 'b' } })).toMatchObject({ payload: 'of b' })
-  expect(await desk.ask('GET /retained/message', { query: { topic: 'c' } })).toMatch(/^NOT_FOUND: .*"c"/)
-  expect(await desk.ask('DELETE /retained/message', { query: { topic: 'b' } })).toEqual({ cleared: 1 })
-  expect(await desk.ask('DELETE /retained/message', { query: { topic: 'b' } })).toEqual({ cleared: 0 })
-  expect(await desk.ask('DELETE /retained')).toMatch(/^INVALID_ARGUMENT: .*filter=/)
-  expect(await desk.ask('DELETE /retained', { query: { filter: 'a/+' } })).toEqual({ cleared: 3, next: null })
-  expect(await desk.ask('GET /retained')).toEqual({ messages: [], next: null })
+  expect(await node.ask('GET /retained/message', { query: { topic: 'b' } })).toMatchObject({ payload: 'of b' })
+  expect(await node.ask('GET /retained/message', { query: { topic: 'c' } })).toMatch(/^NOT_FOUND: .*"c"/)
+  expect(await node.ask('DELETE /retained/message', { query: { topic: 'b' } })).toEqual({ cleared: 1 })
+  expect(await node.ask('DELETE /retained/message', { query: { topic: 'b' } })).toEqual({ cleared: 0 })
+  expect(await node.ask('DELETE /retained')).toMatch(/^INVALID_ARGUMENT: .*filter=/)
+  expect(await node.ask('DELETE /retained', { query: { filter: 'a/+' } })).toEqual({ cleared: 3, next: null })
+  expect(await node.ask('GET /retained')).toEqual({ messages: [], next: null })
 })
 
-test('what is done to retained messages by hand is told as that of clients is', async () => {
-  const desk = await new Desk().start()
-  for (const topic of ['a', 'b', 'c']) await desk.ask('PUT /retained/message', { body: { topic, payload: 'xy' } })
-  for (let i = 0; i < 2; i++) await desk.ask('DELETE /retained/message', { query: { topic: 'a' } })
-  await desk.ask('POST /retained/expire', { body: { olderThanSeconds: 0 } })
-  const details = (type: string) => desk.harness.eventsOf(type).map(({ detail }) => detail)
+test('API changes to retained messages emit the same events as client changes', async () => {
+  const node = await new TestNode().start()
+  for (const topic of ['a', 'b', 'c']) await node.ask('PUT /retained/message', { body: { topic, payload: 'xy' } })
+  for (let i = 0; i < 2; i++) await node.ask('DELETE /retained/message', { query: { topic: 'a' } })
+  await node.ask('POST /retained/expire', { body: { olderThanSeconds: 0 } })
+  const details = (type: string) => node.harness.eventsOf(type).map(({ detail }) => detail)
   expect(details('retain.stored')).toEqual(['a', 'b', 'c'].map((topic) => ({ topic, bytes: 2 })))
   expect(details('retain.cleared')).toEqual([{ topic: 'a' }, { count: 2 }])
 })
@@ -350,23 +352,23 @@ test('what is done to retained messages by hand is told as that of clients is', 
 test.each([
   ['retainTopics', 1],
   ['retainBytes', 1_000],
-])('a tenant that reaches its %s is told of and counted', async (resource, limit) => {
-  const desk = await new Desk({ [`${resource}Max`]: limit }).start()
-  const set = (topic: string) => desk.ask('PUT /retained/message', { body: { topic, payload: 'x'.repeat(600) } })
+])('reaching %s emits an event and is counted', async (resource, limit) => {
+  const node = await new TestNode({ [`${resource}Max`]: limit }).start()
+  const set = (topic: string) => node.ask('PUT /retained/message', { body: { topic, payload: 'x'.repeat(600) } })
   expect(await set('a')).toEqual({ result: 'stored' })
   expect(await set('b')).toMatch(/^QUOTA_EXCEEDED/)
-  await desk.harness.run(1_100)
-  expect(desk.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
-  expect(figuresOf(desk.harness.quotas)).toEqual({
+  await node.harness.run(1_100)
+  expect(node.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
+  expect(figuresOf(node.harness.quotas)).toEqual({
     [`flockmq_quota_exceeded_seconds_total{tenant=default,resource=${resource}}`]: 1,
   })
 })
 
-test('a reader may have what is retained first', async () => {
-  const desk = await new Desk().start()
-  for (const topic of ['a/1', 'a/2']) await desk.ask('PUT /retained/message', { body: { topic, payload: 'old' } })
-  const reader = await desk.watch({ filter: ['a/#', 'a/1'], retained: 'true' })
-  await desk.harness.until(() => reader.told.length === 3)
+test('a stream can start with the retained messages', async () => {
+  const node = await new TestNode().start()
+  for (const topic of ['a/1', 'a/2']) await node.ask('PUT /retained/message', { body: { topic, payload: 'old' } })
+  const reader = await node.watch({ filter: ['a/#', 'a/1'], retained: 'true' })
+  await node.harness.until(() => reader.told.length === 3)
   expect(reader.told).toEqual(['retained a/1 old', 'retained a/2 old', 'retained-end 2'])
 })
 

@@ -1,4 +1,4 @@
-/** A started node, asked over HTTP, by the command line's own client and by mqtt.js. */
+/** Tests a running node with HTTP requests, the CLI's MQTT client and mqtt.js. */
 import { connect, type IPublishPacket } from 'mqtt'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { run } from '../../../src/cli/index.ts'
@@ -22,7 +22,7 @@ afterAll(async () => {
 })
 afterEach(() => vi.restoreAllMocks())
 
-/** What commands print while the test runs. */
+/** Captures what commands print during the test. */
 function printed(stream: 'stdout' | 'stderr'): () => string {
   const chunks: string[] = []
   vi.spyOn(process[stream], 'write').mockImplementation((chunk) => {
@@ -39,12 +39,12 @@ async function post(path: string, body: object): Promise<Record<string, unknown>
   return (await response.json()) as Record<string, unknown>
 }
 
-/** Publishes until somebody has subscribed. */
+/** Publishes repeatedly until the message matches a subscriber. */
 async function publishTo(topic: string, payload: string): Promise<void> {
   while ((await post('/publish', { topic, payload, qos: 1 })).reasonCode !== 0);
 }
 
-test('sub prints what is published over HTTP, in the same words', async () => {
+test('sub prints a message published over HTTP, with the same JSON fields', async () => {
   const out = printed('stdout')
   const subscribed = run(['sub', '--url', url, '-t', 'sub/#', '-q', '1', '-C', '2', '--json'])
   await publishTo('sub/1', 'one')
@@ -57,7 +57,7 @@ test('sub prints what is published over HTTP, in the same words', async () => {
   ])
 })
 
-test('pub reaches clients, and readers of the stream', async () => {
+test('pub reaches MQTT clients and HTTP streams', async () => {
   const out = printed('stdout')
   const client = connect(url, { protocolVersion: 5, reconnectPeriod: 0 })
   const arrived = new Promise<IPublishPacket>((resolve) =>
@@ -80,7 +80,7 @@ test('pub reaches clients, and readers of the stream', async () => {
   await client.endAsync()
 })
 
-test('a broker whose certificate names its address', async () => {
+test('connects to a broker whose certificate names its IP address', async () => {
   const out = printed('stdout')
   const warned = vi.fn()
   process.on('warning', warned)
@@ -95,7 +95,7 @@ test('a broker whose certificate names its address', async () => {
   expect(warned).not.toHaveBeenCalled()
 })
 
-test('a client that is taken over says so, and its will is published', async () => {
+test('a client reports a session takeover, and its will is published', async () => {
   const error = printed('stderr')
   const out = printed('stdout')
   const will = ['--will-topic', 'will/1', '--will-message', 'gone', '--will-retain']
@@ -107,7 +107,7 @@ test('a client that is taken over says so, and its will is published', async () 
   expect(out()).toBe('hello\nwill/1 gone\n')
 })
 
-test('what the broker refuses is one line', async () => {
+test('a rejection by the broker is printed as one line', async () => {
   const error = printed('stderr')
   const pub = (...args: string[]) => run(['pub', '--url', url, '-m', 'x', ...args])
   expect(await pub('-t', 'a', '-u', 'bad')).toBe(1)

@@ -10,8 +10,8 @@ import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } fro
 const REPLICATION = { dist: 3, inbox: 5, retain: 3 }
 
 /**
- * A `meta` range that does what it is told, with compare-and-set.
- * @param late the node that is asked has heard of nothing yet
+ * A fake `meta` range with compare-and-set.
+ * @param late whether the node's local copy of the range is still empty
  */
 function world({ late = false } = {}) {
   const { state } = new MetaObserver()
@@ -47,7 +47,7 @@ function world({ late = false } = {}) {
   return { steering, state, written, race }
 }
 
-test('every rule is listed with its source, and reads back as what is in force', () => {
+test('every rule is listed with its source, and its text parses back to the effective value', () => {
   const { steering, state } = world()
   const rules = steering.rules()
   const find = (name: string) => rules.find((rule) => rule.name === name)
@@ -64,7 +64,7 @@ test('every rule is listed with its source, and reads back as what is in force',
   }
 })
 
-test('a rule that was set through another node a moment ago is taken back', async () => {
+test('a rule just set through another node can be unset', async () => {
   const { steering, state } = world({ late: true })
   state.apply({
     type: 'setting',
@@ -74,7 +74,7 @@ test('a rule that was set through another node a moment ago is taken back', asyn
   expect(state.setting(BALANCER_SECTION, 'services.inbox.voters')).toBeNull()
 })
 
-test('a rule is set under the version that was seen, and unset to what the configuration says', async () => {
+test('a rule is set by compare-and-set, and unsetting restores the configured value', async () => {
   const { steering, state, written } = world()
   expect(await steering.set('services.inbox.voters', '3')).toMatchObject({ value: '3', source: 'set', otherwise: '5' })
   expect(steering.rules().find(({ name }) => name === 'services.inbox.voters')).toMatchObject({ source: 'set' })
@@ -84,7 +84,7 @@ test('a rule is set under the version that was seen, and unset to what the confi
   const expected = { value: '5', source: 'configuration' }
   expect(await steering.unset('services.inbox.voters')).toMatchObject(expected)
   expect(state.setting(BALANCER_SECTION, 'services.inbox.voters')).toBeNull()
-  // Nothing is written where nothing is set.
+  // Unsetting a rule that is not set writes nothing.
   expect(await steering.unset('services.inbox.voters')).toMatchObject(expected)
   expect(written).toHaveLength(4)
 })
@@ -94,8 +94,8 @@ test.each([
   ['enabled.merge', 'maybe', /"enabled.merge" is "maybe" and must be true or false/],
   ['enabled.catch-up', 'false', /cannot be switched off/],
   ['services.inbox.mergeBytes', '536870912', /must not be above half of splitBytes/],
-  ['services.moon.voters', '3', /"services.moon.voters" is no rule; there are enabled.drain, /],
-  ['coolDown', '3', /"coolDown" is no rule; there are .*coolDownMs/],
+  ['services.moon.voters', '3', /Unknown rule "services.moon.voters"; the rules are enabled.drain, /],
+  ['coolDown', '3', /Unknown rule "coolDown"; the rules are .*coolDownMs/],
 ])('%s = %s is refused before anything is proposed', async (name, value, message) => {
   const { steering, written } = world()
   await expect(steering.set(name, value)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
@@ -103,7 +103,7 @@ test.each([
   expect(written).toEqual([])
 })
 
-test('who was faster is told', async () => {
+test('a concurrent change is reported as a conflict', async () => {
   const { steering, race } = world()
   race()
   await expect(steering.set('enabled.merge', 'true')).rejects.toMatchObject({
@@ -111,7 +111,7 @@ test('who was faster is told', async () => {
   })
 })
 
-test('tables of balancers and rules', async () => {
+test('formats the tables of balancers and rules', async () => {
   const { steering } = world()
   await steering.set('enabled.zones', 'false')
   const list = steering.list()

@@ -12,7 +12,7 @@ import { World } from '../../sim/world.ts'
 
 const HOSTS = ['A', 'B', 'C', 'D'] as HostId[]
 
-/** Node A of four, each with a name; one range, on the first three unless `on` says otherwise. */
+/** Node A in a cluster of four named nodes. The one range is on the first three unless `on` is changed. */
 function world(leadsMeta = false) {
   const time = new World({ seed: 1 })
   const { state } = new MetaObserver()
@@ -92,7 +92,7 @@ function world(leadsMeta = false) {
   return { departure, view, written, state, time, departed: () => departed }
 }
 
-test('a node that leaves ends itself when nothing is left on it, and not before', async () => {
+test('a leaving node removes itself only once it has no replicas', async () => {
   const { departure, view, written, time, departed, state } = world()
   expect(departure.info('nA')).toMatchObject({
     node: 'nA',
@@ -103,7 +103,7 @@ test('a node that leaves ends itself when nothing is left on it, and not before'
   expect(await departure.begin('nA', false)).toMatchObject({ state: 'leaving' })
   await time.run(10_000)
   expect(departed()).toBe(false)
-  // Others say that it holds nothing, and its own store knows better; then nothing at all is heard.
+  // First the reports show no replica on it while its own store still has one. Then there are no reports at all.
   Object.assign(view, { on: ['B', 'C', 'D'] })
   await time.run(10_000)
   Object.assign(view, { held: 0, heard: false })
@@ -123,7 +123,7 @@ test('a node that leaves ends itself when nothing is left on it, and not before'
   await expect(departure.cancel('A')).rejects.toMatchObject({ code: 'CONFLICT', message: /nA is gone/ })
 })
 
-test('a dead node that gossip has forgotten leaves by its id', async () => {
+test('a dead node that gossip has forgotten can be decommissioned by id', async () => {
   const { departure, view, state, time } = world(true)
   const member = { host: 'F' as HostId, incarnation: 1, fenced: false, features: [], leaving: false }
   state.apply({ type: 'member', member })
@@ -134,7 +134,7 @@ test('a dead node that gossip has forgotten leaves by its id', async () => {
   expect(departure.info('F')).toMatchObject({ state: 'gone' })
 })
 
-test('nodes that were replaced and never decommissioned leave room for new ones', async () => {
+test('nodes replaced without a decommission are pruned to free member slots', async () => {
   const { view, state, time } = world(true)
   const join = (from: number, to: number) => {
     for (let i = from; i < to; i++) {
@@ -142,13 +142,13 @@ test('nodes that were replaced and never decommissioned leave room for new ones'
       state.apply({ type: 'member', member })
     }
   }
-  // A few do no harm, and one that comes back after days is welcome.
+  // A few dead members are kept, so that a node can still return after days.
   join(0, 100)
   await time.run(4_000_000)
   expect(state.members.size).toBe(100 + HOSTS.length)
-  // One lives, gossip knows another one still, and a range names the last.
+  // Three must be kept: one is alive, one is still in gossip, and a range names the third.
   const known = [...HOSTS, 'pod-7', 'pod-8', 'pod-9'] as HostId[]
-  // As the keeper shows them: also those that are leaving.
+  // Like the balance controller's view, this includes the members that are leaving.
   const leaving = () => [...state.members.values()].flatMap((member) => (member.leaving ? [member.host] : []))
   Object.defineProperty(view, 'hosts', { get: () => [...known, ...leaving()] })
   Object.defineProperty(view, 'dead', { get: () => ['pod-8', 'pod-9', ...leaving()] })
@@ -162,7 +162,7 @@ test('nodes that were replaced and never decommissioned leave room for new ones'
   expect(known.filter((host) => !state.members.has(host))).toEqual([])
 })
 
-test('nor do those of a container that starts anew every few seconds keep others out', async () => {
+test('a container that rejoins as a new node every few seconds does not fill the member list', async () => {
   const { view, state, time } = world(true)
   const pods = Array.from({ length: META_LIMITS.membersMax - HOSTS.length }, (_, i) => `pod-${i}` as HostId)
   for (const host of pods) {
@@ -178,7 +178,7 @@ test('nor do those of a container that starts anew every few seconds keep others
   expect(state.members.has('pod-9' as HostId)).toBe(true)
 })
 
-test('what cannot be done is refused, what is worse afterwards needs a yes', async () => {
+test('an impossible decommission is refused, and a risky one needs --yes', async () => {
   const { departure, view, written } = world()
   view.dead = ['B', 'C']
   await expect(departure.begin('nA', true)).rejects.toThrow(/Cannot decommission nA: range "inbox-1" has 1 of 3 voters/)
@@ -197,7 +197,7 @@ test.each([
   [false, ['B'], false],
   [true, [], false],
 ])(
-  'another node that leaves, written off by the leader of the records if it is dead: %j %j',
+  'the meta leader finishes the decommission of another node only if that node is dead: %j %j',
   async (leads, dead, gone) => {
     const { departure, view, time, state, departed } = world(leads)
     await departure.begin('nB', true)

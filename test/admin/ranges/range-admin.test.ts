@@ -9,7 +9,7 @@ import type { Answerer, Control, Question } from '../../../src/rpc/admin-rpc.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as HostId[] as [HostId, HostId, HostId]
 
-/** Store A, on which a range is led unless `leader` says otherwise. `needs`: is to have a copy in any case. */
+/** Store A, which leads the range unless `leader` names another. `needs` is a node that must always keep a replica. */
 function world(leader: HostId | null = A, needs: HostId | null = null) {
   const did: unknown[] = []
   const note =
@@ -64,7 +64,7 @@ function world(leader: HostId | null = A, needs: HostId | null = null) {
   return { byHand, did, asked: (question: Question) => answerer!(question) }
 }
 
-test('what is asked is done on the leader, wherever that is', async () => {
+test("an operation runs on the range's leader, local or remote", async () => {
   const here = world()
   expect(await here.byHand.act('dist-1', { type: 'transfer', to: B })).toMatchObject({ done: true })
   await here.byHand.act('dist-1', { type: 'split', key: '0a' })
@@ -80,7 +80,7 @@ test('what is asked is done on the leader, wherever that is', async () => {
   expect(there.did).toEqual([['ask', 'B', act]])
 })
 
-test('a move adds a copy, waits for it, and exchanges the two at once', async () => {
+test('a move adds a learner, waits for it, and swaps the replicas in one change', async () => {
   const { byHand, did } = world()
   expect(await byHand.act('dist-1', { type: 'move', from: B, to: C })).toMatchObject({ done: true })
   expect(did).toEqual([
@@ -95,7 +95,7 @@ test('a move adds a copy, waits for it, and exchanges the two at once', async ()
   ])
 })
 
-test('who matches by the range keeps a copy when its vote goes elsewhere', async () => {
+test('a node that matches against the range keeps a learner when its vote moves', async () => {
   const { byHand, did } = world(A, B)
   await byHand.act('dist-1', { type: 'move', from: B, to: C })
   expect(did.at(-1)).toEqual([
@@ -110,10 +110,10 @@ test('who matches by the range keeps a copy when its vote goes elsewhere', async
 test.each<[string, Act, RegExp]>([
   ['a key outside', { type: 'split', key: '01' }, /Key 01 is not inside range "dist-1"/],
   ['the first key', { type: 'split', key: '05' }, /Key 05 is not inside range "dist-1"/],
-  ['through what belongs together', { type: 'split', key: '07' }, /cannot be cut at 07/],
-  ['no voter', { type: 'transfer', to: C }, /Node C holds no voter of range "dist-1"/],
+  ['a key that separates related keys', { type: 'split', key: '07' }, /cannot be split at 07/],
+  ['a node that is not a voter', { type: 'transfer', to: C }, /Node C is not a voter of range "dist-1"/],
   ['no replica', { type: 'move', from: C, to: B }, /Node C holds no replica/],
-  ['there already', { type: 'move', from: A, to: B }, /Node B holds a voter of range "dist-1" already/],
+  ['a target that is already a voter', { type: 'move', from: A, to: B }, /Node B is already a voter of range "dist-1"/],
   ['the last range', { type: 'merge' }, /no right neighbour/],
 ])('refused: %s', async (_what, act, message) => {
   const { byHand, did } = world()
@@ -121,14 +121,16 @@ test.each<[string, Act, RegExp]>([
   expect(did).toEqual([])
 })
 
-test('nobody leads; somebody else leads by now; a question that is not understood', async () => {
+test('fails without a leader, after a leader change, and for an unknown operation', async () => {
   await expect(world(null).byHand.act('dist-1', { type: 'merge' })).rejects.toMatchObject({ code: 'NO_QUORUM' })
   const { asked } = world(B)
   await expect(asked({ ask: 'act', range: 'dist-1', act: { type: 'merge' } })).rejects.toMatchObject({
     code: 'NOT_LEADER',
   })
   for (const act of [null, {}, { type: 'transfer' }, { type: 'move', to: 'A' }, { type: 'split' }]) {
-    expect(() => asked({ ask: 'act', range: 'dist-1', act })).toThrow('This version knows no such act')
+    expect(() => asked({ ask: 'act', range: 'dist-1', act })).toThrow(
+      "This node's version does not support the range operation",
+    )
   }
 })
 

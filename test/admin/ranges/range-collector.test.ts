@@ -32,7 +32,7 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
   return { gather, answered: (question: Question) => answerers.get(question.ask)!(question) as ToldPage }
 }
 
-test('who does not answer is named, by the name of its node, and fails nothing', async () => {
+test('nodes that do not respond are listed by name, and the query still succeeds', async () => {
   const members = [
     ...[member('n1'), member('n2'), member('n3'), member('n4', { state: 'dead' }), member('n5', { state: 'left' })],
     member('n6', { state: 'suspect' }),
@@ -47,21 +47,21 @@ test('who does not answer is named, by the name of its node, and fails nothing',
     ['n2', 'No answer from node "n2"'],
     ['n3', null],
     ['n4', 'it is dead'],
-    ['n6', 'Its answer is not understood'],
+    ['n6', 'The node sent an invalid response'],
   ])
   expect([ranges, next]).toEqual([[], null])
   await expect(gather.range('dist-1')).rejects.toMatchObject({
     code: 'NOT_FOUND',
-    message: 'There is no range "dist-1", as far as is known without n2, n4, n6',
+    message: 'There is no range "dist-1" (no response from n2, n4, n6)',
   })
 })
 
-test('what another node asks is bounded', () => {
+test("the page size of another node's query is clamped", () => {
   const { answered } = gatherOf([member('n1')], async () => EMPTY)
   for (const limit of [PAGE_MAX + 1, -1, 'x', undefined]) expect(answered({ ask: 'ranges', limit })).toEqual(EMPTY)
 })
 
-test('nodes by name or id', () => {
+test('nodes are found by name or id', () => {
   const names = new Names(() => [
     member('n1'),
     member('twin', { id: 'a' as HostId, state: 'dead' }),
@@ -71,17 +71,17 @@ test('nodes by name or id', () => {
   const long = new Names(() =>
     ['2c41d86b-1', '2c41d86b-2', 'e07a5f39-3'].map((id) => member('n', { id: id as HostId })),
   )
-  // What `flockmq members` shows of an id.
+  // The id prefix that `flockmq members` shows.
   expect(long.find('e07a5f39')).toBe('e07a5f39-3')
   expect(() => long.find('2c41d86b')).toThrow(
     '2 nodes have the name "2c41d86b": give the id, one of 2c41d86b-1 (alive), ',
   )
-  expect(() => long.find('e07a')).toThrow('There is no node "e07a"')
+  expect(() => long.find('e07a')).toThrow('Unknown node "e07a"')
   expect(() => names.find('twin')).toThrow('2 nodes have the name "twin": give the id, one of a (dead), b (alive)')
-  expect(() => names.find('n9')).toThrow('There is no node "n9"; there are n1, twin')
+  expect(() => names.find('n9')).toThrow('Unknown node "n9"; the nodes are n1, twin')
   expect([names.of('id-n1'), names.of('?')]).toEqual(['n1', '?'])
   expect([names.of('a'), long.inText('e07a5f39-3 leads')]).toEqual(['twin (a)', 'n (e07a5f39) leads'])
-  // One that is gone for ever leaves its name to the next.
+  // A node that has left frees its name for a new node.
   const heirs = new Names(() => [
     member('n', { id: 'old' as HostId, state: 'left' }),
     member('n', { id: 'new' as HostId }),

@@ -19,7 +19,7 @@ function range(id: string, leaderStore: string | null, ...holders: string[]): Ra
   }
 }
 
-test('stores of all nodes, by name: what each holds and leads, and how it is', () => {
+test('stores are listed by name with their state, replicas and leaders', () => {
   const landscape: Landscape = {
     self: null,
     stores: [
@@ -27,7 +27,7 @@ test('stores of all nodes, by name: what each holds and leads, and how it is', (
       store('A', { zone: 'eu', draining: true, decommissioning: true }),
       store('B', { full: true, freeBytes: 0 }),
     ],
-    // Of a store that left, replicas may still be told.
+    // Reports may still name a store that has left.
     ranges: [range('dist-1', 'A', 'A', 'B', 'C'), range('dist-2', null, 'A', 'gone')],
   }
   const stores = storesOf(landscape, (id) => `n-${id}`)

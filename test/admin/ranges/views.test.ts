@@ -43,10 +43,10 @@ function heard(id: string): HeardRange {
 
 const nameOf = (store: string) => `n${store}`
 
-test('pages of many ranges: each is shown once, whole, and in order', () => {
+test('paging shows every range once, complete and in order', () => {
   const ids = Array.from({ length: 25 }, (_, i) => `dist-${String(i).padStart(2, '0')}`)
   const onA = ids.map(leading)
-  // The other store holds every third one, so that its pages reach further.
+  // The other store has every third range, so its pages reach further.
   const onB = ids.filter((_, i) => i % 3 === 0).map((id) => stats(id))
   const seen: string[] = []
   let after: string | null = ''
@@ -68,13 +68,13 @@ test('pages of many ranges: each is shown once, whole, and in order', () => {
   expect(seen).toEqual(ids)
 })
 
-test('a service alone, a range alone', () => {
+test('filters by service and by range', () => {
   const all = [leading('dist-1'), stats('dist-2')]
   expect(pageOf(all, { ...ALL, service: 'inbox' })).toEqual({ ranges: [], more: false })
   expect(pageOf(all, { ...ALL, id: 'dist-2' }).ranges.map(({ id }) => id)).toEqual(['dist-2'])
 })
 
-test('the newest descriptor, the leader of the highest term, what each replica says of itself', () => {
+test("shows the newest descriptor, the leader of the highest term, and each replica's own state", () => {
   const pages = new Map([
     ['A', pageOf([leading('dist-1')], ALL)],
     ['B', pageOf([stats('dist-1', { descriptor: descriptor('dist-1', 3), halted: 'It differs' })], ALL)],
@@ -86,35 +86,39 @@ test('the newest descriptor, the leader of the highest term, what each replica s
   expect(range.replicas).toEqual([
     expect.objectContaining({ node: 'nA', kind: 'voter', role: 'leader', lag: 0, applied: 18, note: 'ok' }),
     expect.objectContaining({ node: 'nB', role: 'follower', lag: 7, halted: 'It differs', note: 'It differs' }),
-    expect.objectContaining({ node: 'nC', kind: 'learner', role: null, lag: null, note: 'node does not answer' }),
+    expect.objectContaining({ node: 'nC', kind: 'learner', role: null, lag: null, note: 'node does not respond' }),
   ])
 })
 
-test('a range whose nodes are all silent is shown as its leader told it', () => {
+test("a range whose nodes do not respond is shown from its leader's last report", () => {
   const { groups, next } = mergePages(new Map(), [heard('dist-1')], ALL)
   const range = rangeOf(groups[0]!, nameOf, () => false)
   expect(range).toMatchObject({ leader: { node: 'nA' }, term: 3, writeLoad: 12 })
-  expect(range.replicas.map(({ note }) => note)).toEqual(new Array(3).fill('node does not answer'))
+  expect(range.replicas.map(({ note }) => note)).toEqual(new Array(3).fill('node does not respond'))
   expect(next).toBeNull()
 })
 
-test('what was heard of a range that none of its nodes knows any more is not shown', () => {
+test('a stale report of a range that none of its nodes has is not shown', () => {
   const pages = new Map(['A', 'B', 'C'].map((store) => [store, pageOf([], ALL)]))
   expect(mergePages(pages, [heard('dist-1')], ALL)).toEqual({ groups: [], next: null })
 })
 
-test('a replica that has no state yet, and one that its leader does not hear', () => {
+test('notes an uninitialized replica, and one that does not respond to its leader', () => {
   const pages = new Map([
     ['A', pageOf([leading('dist-1')], ALL)],
     ['C', pageOf([stats('dist-1', { role: 'learner' })], ALL)],
   ])
   const { groups } = mergePages(pages, [], ALL)
   const range = rangeOf(groups[0]!, nameOf, () => true)
-  expect(range.replicas.map(({ note }) => note)).toEqual(['ok', 'waits for a state', 'not heard by the leader'])
+  expect(range.replicas.map(({ note }) => note)).toEqual([
+    'ok',
+    'waiting for a snapshot',
+    'not responding to the leader',
+  ])
   expect(range.sizeBytes).toBeNull()
 })
 
-test('the table, and what is said of one range', () => {
+test('formats the range table and the explanation of one range', () => {
   const pages = new Map([
     ['A', pageOf([leading('dist-1')], ALL)],
     ['B', pageOf([stats('dist-1')], ALL)],
@@ -131,7 +135,7 @@ node nC did not answer: too late
 RANGE   NODE  KIND     ROLE      TERM  EPOCH  COMMIT  APPLIED  LAG      LOG     SIZE  WRITES/S  QUERIES/S  NOTE
 dist-1  nA*   voter    leader       3  1/4        19       18    0  2.9 KiB  2.0 KiB        12          3  ok
 dist-1  nB    voter    follower     3  1/4        19       18    7  2.9 KiB        -         -          -  ok
-dist-1  nC    learner  -            3  1/4         -        -    -        -        -         -          -  node does not answer
+dist-1  nC    learner  -            3  1/4         -        -    -        -        -         -          -  node does not respond
 `,
   )
   expect(formatExplained({ range: { ...range, start: '61', end: null }, nodes: [], sentences: ['It waits'] })).toBe(
@@ -139,7 +143,7 @@ dist-1  nC    learner  -            3  1/4         -        -    -        -     
   )
 })
 
-test('a replica is ok when it has nearly all that its leader has, as under load none has all', () => {
+test('a replica with a small lag is ok, since all replicas lag under load', () => {
   const notes = [3, 1_000, 1_001].map((lag) => {
     const pages = new Map([
       ['A', pageOf([{ ...leading('dist-1'), lag: { B: lag, C: 0 } }], ALL)],
@@ -148,5 +152,5 @@ test('a replica is ok when it has nearly all that its leader has, as under load 
     const range = rangeOf(mergePages(pages, [], ALL).groups[0]!, nameOf, () => true)
     return range.replicas.find(({ id }) => id === 'B')!.note
   })
-  expect(notes).toEqual(['ok', 'ok', 'catches up'])
+  expect(notes).toEqual(['ok', 'ok', 'catching up'])
 })

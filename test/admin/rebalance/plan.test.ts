@@ -7,14 +7,14 @@ const load = (id: string, connections: number, reference: string | null = null):
 }
 
 const cases: [string, number[], number, (number | null)[]][] = [
-  ['nobody is there', [0, 0, 0], 20, [null, null, null]],
-  ['a node alone', [100], 0, [null]],
-  ['a newcomer gets its share', [300, 300, 0], 20, [100, 100, null]],
+  ['no connections', [0, 0, 0], 20, [null, null, null]],
+  ['a single node', [100], 0, [null]],
+  ['a new node gets its share', [300, 300, 0], 20, [100, 100, null]],
   ['within the spread nothing moves', [119, 81], 20, [null, null]],
-  ['beyond it all that is above the mean', [121, 79], 20, [21, null]],
-  ['without a spread too', [101, 99], 0, [1, null]],
-  ['what cannot be even stays', [4, 3, 3], 0, [null, null, null]],
-  ['only those above give', [90, 60, 0], 20, [40, null, null]],
+  ['beyond the spread, the whole excess over the mean moves', [121, 79], 20, [21, null]],
+  ['a spread of zero', [101, 99], 0, [1, null]],
+  ['an indivisible remainder stays', [4, 3, 3], 0, [null, null, null]],
+  ['only nodes above the mean move clients', [90, 60, 0], 20, [40, null, null]],
 ]
 test.each(cases)('%s: %j within %i %% gives %j', (_what, counts, spread, expected) => {
   const moves = planMoves(
@@ -27,7 +27,7 @@ test.each(cases)('%s: %j within %i %% gives %j', (_what, counts, spread, expecte
   for (const { keep } of moves) expect(keep).toBe(mean)
 })
 
-test('clients are sent to those that lack, by what they lack', () => {
+test("clients are redirected in proportion to each node's shortfall", () => {
   const nodes = [load('a', 120, 'a:1'), load('b', 0, 'b:1'), load('c', 30, 'c:1'), load('d', 50, 'd:1')]
   expect(planMoves(nodes, 20)).toEqual([
     {
@@ -42,18 +42,18 @@ test('clients are sent to those that lack, by what they lack', () => {
   expect(planMoves(silent, 20)[0]!.to).toEqual([{ reference: 'c:1', count: 20 }])
 })
 
-test('a node that is emptied sends clients to all others, the emptiest most', () => {
+test('a drained node redirects to all others, most to the least loaded', () => {
   const nodes = [load('a', 90, 'a:1'), load('b', 0, 'b:1'), load('c', 30, 'c:1'), load('d', 60)]
   expect(planEmptying(nodes, 'a' as HostId)).toEqual([
     { reference: 'b:1', count: 60 },
     { reference: 'c:1', count: 30 },
   ])
-  // Who comes while it has nobody must go somewhere as well.
+  // Even an empty node needs a target for the clients that connect later.
   expect(planEmptying([load('a', 0), load('b', 9, 'b:1')], 'a' as HostId)).toEqual([{ reference: 'b:1', count: 1 }])
   expect(planEmptying([load('a', 90, 'a:1')], 'a' as HostId)).toBeNull()
 })
 
-test('as the figures are, so is the plan: even afterwards, never more than there are', () => {
+test('for any counts, the plan evens the nodes out and moves no more connections than exist', () => {
   for (let seed = 1; seed <= 200; seed++) {
     const counts = Array.from({ length: 1 + (seed % 7) }, (_, i) => (seed * 7_919 * (i + 3)) % 1_000)
     const moves = planMoves(
@@ -69,7 +69,7 @@ test('as the figures are, so is the plan: even afterwards, never more than there
   }
 })
 
-test('a look that did not help is followed by a later one, an hour at last; one that did by a soon one', () => {
+test('the check interval backs off to an hour while moves do not help, and resets when they do', () => {
   let waited = LOOK_MS
   for (let i = 0; i < 20; i++) waited = nextLookMs(100, 100, waited)
   expect(waited).toBe(3_600_000)

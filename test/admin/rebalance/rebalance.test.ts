@@ -13,12 +13,12 @@ interface Node {
   rebalance: Rebalance
   connections: number
   ready: boolean
-  /** What it was told to do. */
+  /** The orders that the node received. */
   orders: (MoveOrder | 'stop')[]
   answer(question: Question): unknown
 }
 
-/** Nodes whose questions reach each other, and whose connections are numbers. */
+/** Nodes that can send admin requests to each other. Their connections are only counts. */
 function flock(
   counts: number[],
   options: { automatic?: boolean; states?: Member['state'][]; clientless?: number[] } = {},
@@ -72,7 +72,7 @@ function moverOf(orders: Node['orders']): Mover {
 
 const ANY = { spreadPercent: null, perSecond: null }
 
-test('whichever node is asked, those with too many are told, and nobody else', async () => {
+test('any node can start a rebalance, and only overloaded nodes get orders', async () => {
   for (const asked of [0, 1, 2]) {
     const { nodes } = flock([100, 80, 0])
     const info = await nodes[asked]!.rebalance.begin({ spreadPercent: null, perSecond: 7 })
@@ -90,7 +90,7 @@ test('whichever node is asked, those with too many are told, and nobody else', a
   }
 })
 
-test('a node that serves no clients asks the others, counts for nothing, and takes no order', async () => {
+test('a node without the mqtt role can coordinate, but is not counted and rejects orders', async () => {
   const { world, nodes } = flock([100, 0, 0], { clientless: [2], automatic: true })
   const info = await nodes[2]!.rebalance.begin(ANY)
   expect(info.nodes.map(({ name, excess }) => [name, excess])).toEqual([
@@ -99,13 +99,13 @@ test('a node that serves no clients asks the others, counts for nothing, and tak
   ])
   expect(nodes.map(({ orders }) => orders.length)).toEqual([1, 0, 0])
   const order = { count: 1, keep: 0, perSecond: 1, to: [] }
-  expect(() => nodes[2]!.answer({ ask: 'move-connections', order })).toThrow('there are none')
+  expect(() => nodes[2]!.answer({ ask: 'move-connections', order })).toThrow('this node serves no MQTT clients')
   nodes[2]!.rebalance.start()
   await world.run(60_000)
   expect(nodes.map(({ orders }) => orders.length)).toEqual([1, 0, 0])
 })
 
-test('a look moves nothing; a cancel stops all', async () => {
+test('showing the plan moves nothing, and a cancel stops all nodes', async () => {
   const { nodes } = flock([100, 0])
   expect((await nodes[1]!.rebalance.info(ANY)).nodes.map(({ excess }) => excess)).toEqual([50, 0])
   expect(nodes.flatMap(({ orders }) => orders)).toEqual([])
@@ -113,7 +113,7 @@ test('a look moves nothing; a cancel stops all', async () => {
   expect(nodes.map(({ orders }) => orders)).toEqual([['stop'], ['stop']])
 })
 
-test('who is not ready, dead or silent neither gives nor gets, and is named', async () => {
+test('a node that is not ready, dead or unresponsive is excluded and reported', async () => {
   const { nodes } = flock([100, 0, 0, 50], { states: ['alive', 'dead', 'alive', 'alive'] })
   nodes[2]!.ready = false
   nodes[3]!.answer = () => {
@@ -123,7 +123,7 @@ test('who is not ready, dead or silent neither gives nor gets, and is named', as
   expect(shown.map(({ connections, error }) => [connections, error])).toEqual([
     [100, null],
     [null, 'it is dead'],
-    [0, 'it is not ready: it starts'],
+    [0, 'it is not ready: it is starting'],
     [null, 'No answer came'],
   ])
   expect(nodes.flatMap(({ orders }) => orders)).toEqual([])
@@ -131,7 +131,7 @@ test('who is not ready, dead or silent neither gives nor gets, and is named', as
 NODE  CONNECTIONS  TOO MANY  MOVING  NOTE
 n0            100         -       -
 n1              -         -       -  it is dead
-n2              0         -       -  it is not ready: it starts
+n2              0         -       -  it is not ready: it is starting
 n3              -         -       -  No answer came
 
 No node is more than 20 % above the mean.
@@ -143,11 +143,11 @@ test.each([
   [{ connections: 1, reference: 'x'.repeat(300), unready: null, moving: { left: 0, moved: 0 } }],
   [{ connections: 1, reference: null, unready: null }],
   [[]],
-])('an answer that is no answer is left out: %j', async (answer) => {
+])('a node with an invalid response is excluded: %j', async (answer) => {
   const { nodes } = flock([100, 0])
   nodes[1]!.answer = () => answer
   const { nodes: shown } = await nodes[0]!.rebalance.info(ANY)
-  expect(shown[1]).toMatchObject({ connections: null, error: 'its answer is not understood' })
+  expect(shown[1]).toMatchObject({ connections: null, error: 'it sent an invalid response' })
 })
 
 test.each([
@@ -158,9 +158,9 @@ test.each([
   [{ count: 1, keep: 0, perSecond: 1, to: 'n2' }],
   [{ count: 1, keep: 0, perSecond: 1, to: [null] }],
   [{ count: 1, keep: 0, perSecond: 1, to: [{ reference: '', count: 1 }] }],
-])('an order that is no order is refused: %j', (order) => {
+])('an invalid order is rejected: %j', (order) => {
   const { nodes } = flock([100, 0])
-  expect(() => nodes[0]!.answer({ ask: 'move-connections', order })).toThrow('not understood')
+  expect(() => nodes[0]!.answer({ ask: 'move-connections', order })).toThrow('invalid request')
   expect(nodes[0]!.orders).toEqual([])
 })
 
@@ -168,12 +168,12 @@ test.each([
   [{ spreadPercent: -1, perSecond: null }, 'spreadPercent'],
   [{ spreadPercent: null, perSecond: 0 }, 'perSecond'],
   [{ spreadPercent: 1.5, perSecond: null }, 'spreadPercent'],
-])('what cannot be meant is refused: %j', async (wish, name) => {
+])('invalid parameters are rejected: %j', async (wish, name) => {
   const { nodes } = flock([100, 0])
   await expect(nodes[0]!.rebalance.begin(wish)).rejects.toThrow(`"${name}" is`)
 })
 
-test('by itself only where that is asked for: then what is too many here, ever more rarely where it does not help', async () => {
+test('automatic rebalancing is opt-in, moves only the local excess, and backs off if it does not help', async () => {
   const { world, nodes } = flock([100, 0, 80], { automatic: true })
   const off = flock([100, 0])
   off.nodes[0]!.rebalance.start()
@@ -185,7 +185,7 @@ test('by itself only where that is asked for: then what is too many here, ever m
   expect(nodes[0]!.orders).toEqual([])
   await world.run(2_000)
   expect(nodes.map(({ orders }) => orders.length)).toEqual([1, 0, 0])
-  // All of them came back: 15, 30, 60 ... s, instead of 240 looks in an hour.
+  // All clients reconnect, so checks follow after 15, 30, 60 ... s instead of 240 times an hour.
   await world.run(3_600_000)
   expect(nodes[0]!.orders.length).toBeLessThan(10)
   expect(nodes[0]!.orders.length).toBeGreaterThan(5)

@@ -5,7 +5,7 @@ import type { SubscriptionList } from '../../../src/admin/sessions/subscriptions
 import type { SessionInfo, SessionList } from '../../../src/admin/sessions/views.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 
-/** Two nodes in one process; operators ask the first, clients come to both. */
+/** Two nodes in one process. API requests go to the first, and clients connect to both. */
 const nodes: TestBroker[] = []
 const clients: MqttClient[] = []
 
@@ -53,12 +53,12 @@ async function connect(node: number, clientId: string, options: IClientOptions =
 
 const stored = { clean: false, properties: { sessionExpiryInterval: 600 } }
 
-/** The next message of a client, as topic and payload. */
+/** Resolves with a client's next message, as topic and payload. */
 function next(client: MqttClient): Promise<string> {
   return new Promise((resolve) => client.once('message', (topic, payload) => resolve(`${topic} ${payload}`)))
 }
 
-test('sessions of all nodes, connected and stored, in pages and by filter', async () => {
+test('lists online and offline sessions of all nodes, with paging and filters', async () => {
   await connect(0, 'a')
   const away = await connect(0, 'b', stored)
   await away.subscribeAsync('t/#', { qos: 1 })
@@ -96,7 +96,7 @@ test('sessions of all nodes, connected and stored, in pages and by filter', asyn
   expect(await sessions('GET', '?limit=0')).toBe(400)
 })
 
-test('a client of another node is subscribed from outside, and gets what is retained and what comes', async () => {
+test('a client on another node is subscribed through the API, and gets retained and live messages', async () => {
   const client = await connect(1, 'online')
   const publisher = await connect(0, 'publisher')
   await publisher.publishAsync('news/1', 'old', { qos: 1, retain: true })
@@ -113,7 +113,7 @@ test('a client of another node is subscribed from outside, and gets what is reta
   expect(await sessions('POST', '/online/subscriptions', { filter: 'a#' })).toBe(400)
 })
 
-test('a client that is away is subscribed, and finds the messages when it comes to another node', async () => {
+test('an offline client is subscribed, and gets the messages when it connects to another node', async () => {
   await (await connect(0, 'away', stored)).endAsync()
   const publisher = await connect(1, 'publisher-2')
   expect(await sessions('POST', '/away/subscriptions', { filter: 'for/away', qos: 1 })).toMatchObject({ qos: 1 })
@@ -130,7 +130,7 @@ test('a client that is away is subscribed, and finds the messages when it comes 
   expect(await next(back)).toBe('for/away yes')
 })
 
-test('a kicked client learns why and where to go; its session stays until it is removed', async () => {
+test('a kicked client gets the reason and Server Reference, and its session stays until it is removed', async () => {
   const client = await connect(1, 'kicked', stored)
   const told = new Promise((resolve) => client.once('disconnect', resolve))
   const end = (await sessions('DELETE', '/kicked?reference=n9%3A1883')) as SessionEnd
@@ -142,10 +142,10 @@ test('a kicked client learns why and where to go; its session stays until it is 
   expect(await sessions('DELETE', '/kicked?remove=true')).toBe(404)
 })
 
-test('stored sessions are ended once nobody has had them for long', async () => {
+test('persistent sessions that have been offline long enough are expired', async () => {
   await (await connect(0, 'idle', stored)).endAsync()
   expect(await sessions('POST', '/expire', { idleSeconds: 600 })).toEqual({ expired: 0, next: null })
-  // Its node hears of the end a little after the client.
+  // The node notices the disconnect slightly after the client does.
   await until(async () => {
     await sessions('POST', '/expire', { idleSeconds: 0 })
     return (await sessions('GET', '/idle')) === 404

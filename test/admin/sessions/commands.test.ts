@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { run } from '../../../src/cli/index.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../../support/broker.ts'
 
-/** One node in this process, and the commands beside it. */
+/** One in-process node that the CLI commands run against. */
 let node: TestBroker
 const clients: MqttClient[] = []
 
@@ -26,7 +26,7 @@ async function connect(clientId: string, options: IClientOptions = {}): Promise<
 
 const stored = { clean: false, properties: { sessionExpiryInterval: 600 } }
 
-/** What a command prints; where it fails, its exit code and why. */
+/** Runs a command and returns its output, preceded by the exit code and error if it fails. */
 async function flockmq(...args: string[]): Promise<string> {
   const text = { out: '', err: '' }
   const keep = (stream: 'out' | 'err') => (chunk: unknown) => {
@@ -67,13 +67,13 @@ test('sessions: listed, shown, kicked, ended', async () => {
   expect(await json('sessions', 'end', 'meter-1')).toEqual({ client: 'meter-1', disconnected: false, removed: true })
   expect(await flockmq('sessions', 'show', 'meter-1')).toMatch(/^1 flockmq: There is no session of client "meter-1"/)
   await (await connect('idle', stored)).endAsync()
-  // Its node hears of the end a little after the client.
+  // The node notices the disconnect slightly after the client does.
   while (!(await flockmq('sessions', 'show', 'idle')).includes('\nstate       offline')) {}
   expect(await flockmq('sessions', 'expire', '--idle', '3600')).toBe('ended 0 sessions\n')
   expect(await flockmq('sessions', 'expire', '--idle', '0')).toBe('ended 1 session\n')
 })
 
-test('a command waits longer than its node does for a range without a leader', async () => {
+test("a command's timeout is longer than the node's wait for a leaderless range", async () => {
   const timeout = vi.spyOn(AbortSignal, 'timeout')
   await flockmq('sessions')
   const [[msMax]] = timeout.mock.calls as [[number]]
@@ -93,21 +93,21 @@ test('subs: added, listed, removed', async () => {
   expect(await flockmq('subs', 'nobody')).toMatch(/^1 flockmq: There is no session/)
 })
 
-test('explain: who gets a topic, and where it waits', async () => {
+test('explain: shows the receivers of a topic and their queues', async () => {
   await (await connect('live')).subscribeAsync('e/+')
   const away = await connect('away', stored)
   await away.subscribeAsync('e/#', { qos: 1 })
   await away.endAsync()
   while (!(await flockmq('sessions', 'show', 'away')).includes('\nstate       offline')) {}
   await (await connect('publisher')).publishAsync('e/1', 'x', { qos: 1 })
-  // Who leads the range is told about once a second.
+  // Range leaders are gossiped about once a second.
   const explained = () => flockmq('explain', 'e/1')
   await expect.poll(explained, { timeout: 10_000 }).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/)
   expect((await explained()).split('\n')[1]).toMatch(/^e\/\+ +live +n1 /)
   expect(await flockmq('explain', 'e/+')).toMatch(/^1 flockmq: /)
 })
 
-test('trace: begun, listed, read, ended', async () => {
+test('trace: started, listed, read, stopped', async () => {
   const path = `${node.api}/api/v1/tenants/default/traces`
   const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"client":"traced"}' }
   const { id } = (await (await fetch(path, init)).json()) as { id: string }
@@ -121,7 +121,7 @@ test('trace: begun, listed, read, ended', async () => {
   expect(await flockmq('traces', 'read', id)).toMatch(/^1 flockmq: There is no trace/)
   expect(await flockmq('traces')).toBe('There are no traces.\n')
   expect(await flockmq('trace')).toBe('2 flockmq: Say whom: CLIENT, --topic or --address\n')
-  // Ends by itself, and leaves nothing behind.
+  // The trace expires and is deleted.
   expect(await flockmq('trace', '--topic', 'nothing', '--seconds', '1')).toBe('')
   expect(await json('traces')).toMatchObject({ traces: [] })
   for (const leave of [() => process.emit('SIGTERM'), () => process.stdout.emit('error', new Error('EPIPE'))]) {
@@ -133,7 +133,7 @@ test('trace: begun, listed, read, ended', async () => {
   }
 })
 
-test('top, tenants, members, services: who is busy, and who serves', async () => {
+test('top, tenants, members, services: show the busiest clients and the serving nodes', async () => {
   const client = await connect('busy')
   const publishing = setInterval(() => client.publish('b', 'x'.repeat(1_000)), 5)
   const shown = await flockmq('top')
@@ -159,7 +159,7 @@ test('traffic: rules are set, listed and removed', async () => {
     nodes: [],
   })
   expect(await json('traffic')).toMatchObject({ rules: [{ prefix: '*' }, { prefix: 'acme', otherwise: 'any' }] })
-  expect(await flockmq('traffic', 'set', 'a/b', '--tag', 'gold')).toMatch(/^1 flockmq: "a\/b" is no prefix: /)
+  expect(await flockmq('traffic', 'set', 'a/b', '--tag', 'gold')).toMatch(/^1 flockmq: "a\/b" is not a valid prefix: /)
   for (const prefix of ['*', 'acme']) expect(await flockmq('traffic', 'remove', prefix)).toBe('')
   expect(await flockmq('traffic')).toBe(none)
   expect(await flockmq('traffic', 'remove', 'acme')).toBe('1 flockmq: There is no traffic rule for "acme"\n')
@@ -168,7 +168,7 @@ test('traffic: rules are set, listed and removed', async () => {
 test.each([
   ['persistentSubscriptionsMax', ''],
   ['sharedSubscriptionsMax', '$share/g/'],
-])('subs: a session that is away gets no more than its tenant has of %s', async (setting, share) => {
+])("subs: an offline session is held to its tenant's %s", async (setting, share) => {
   const tenant = ['--tenant', setting]
   await flockmq('settings', 'set', setting, `${setting}=1`)
   await (await connect('gone', { ...stored, username: `${setting}/u` })).endAsync()
@@ -181,7 +181,7 @@ test.each([
   await flockmq('settings', 'unset', setting, setting)
 })
 
-test('tenants: also those without a client, of whom something is stored or set', async () => {
+test('tenants: includes those with only stored data or settings', async () => {
   await (await connect('gone', { ...stored, username: 'x-away/u' })).endAsync()
   await flockmq('retained', 'set', 'a', '1', '--tenant', 'x-kept')
   await flockmq('settings', 'set', 'x-set', 'maximumQos=1')

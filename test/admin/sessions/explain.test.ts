@@ -10,7 +10,7 @@ import { flock } from './local-cluster.ts'
 const acme = 'acme' as TenantId
 const bytes = (text: string) => new TextEncoder().encode(text)
 
-/** Nodes of which the first matches; stored clients whose names begin with `x` have no quorum. */
+/** Nodes of which only the first has a route table. Inboxes of clients whose id starts with `x` have no quorum. */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = flock('n1', 'n2')
   const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], ...entry })
@@ -22,7 +22,7 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
     },
     queued: async ({ tenant }: InboxKey, msMax?: number) => {
       if (tenant === acme) return { messages: 7, bytes: 70 }
-      // A range without a leader keeps those waiting who do not say how long they would.
+      // A call to a range without a leader hangs unless it has a timeout.
       return msMax === undefined ? new Promise(() => {}) : Promise.reject(new Error('no leader'))
     },
   } as unknown as Inbox
@@ -50,7 +50,7 @@ const stored = (inbox: string, ...filters: string[]) => {
   return { ...merged, inbox: inbox as InboxId, incarnation: 1, subscriptions: filters.map(subscription) }
 }
 
-test('a topic goes to clients, sessions, groups and plugins; each says by which filter, and where it waits', async () => {
+test('lists clients, sessions, groups and plugins, each with its filter and queue', async () => {
   const { explains } = world(
     {
       nodes: [{ node: 'id-n2', filters: ['a/+', '#'] }],
@@ -86,14 +86,14 @@ test('a topic goes to clients, sessions, groups and plugins; each says by which 
   )
 })
 
-test('who has no table asks a node that has one', async () => {
+test('a node without a route table forwards the request', async () => {
   const { nodes, explains } = world({ inboxes: [stored('here', 'a')] })
   expect(await explains[1]!.topic(acme, 'a')).toMatchObject({ node: 'n1', receivers: [{ client: 'here' }] })
   nodes[0]!.up = false
   await expect(explains[1]!.topic(acme, 'a')).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
-test('a queue without a leader and a node that hangs leave the rest to be told', async () => {
+test('a leaderless queue and an unresponsive node do not prevent the rest of the result', async () => {
   const members = [{ kind: 'inbox', inbox: 's' as InboxId, incarnation: 1 }] as const
   const { nodes, explains } = world({
     nodes: [{ node: 'id-n2', filters: ['a'] }],
@@ -102,11 +102,11 @@ test('a queue without a leader and a node that hangs leave the rest to be told',
   const [outer, inner] = [vi.spyOn(nodes[1]!.control, 'ask'), vi.spyOn(nodes[0]!.control, 'ask')]
   const { receivers } = await explains[1]!.topic('other' as TenantId, 'a')
   expect(receivers[1]).toMatchObject({ kind: 'group', queuedMessages: null })
-  // Who asks waits longer than who is asked does for others.
+  // The forwarded request's timeout is longer than those of the requests that it causes.
   expect(outer.mock.calls[0]![2]).toBeGreaterThan(inner.mock.calls[0]![2]!)
 })
 
-test('what may be missing is said', async () => {
+test('incomplete results are flagged', async () => {
   const filters = Array.from({ length: 130 }, (_, i) => `a/${i}`)
   const many = world({ nodes: [{ node: 'id-n2', filters }] }, { sure: false })
   many.nodes[1]!.up = false

@@ -9,13 +9,13 @@ export interface FlockNode {
   control: Control
   everywhere: Everywhere
   names: Names
-  /** Does not answer while false. */
+  /** While false, requests to the node fail. */
   up: boolean
-  /** How long its answers take, in ms, by question; 0 where absent. */
+  /** Response time in ms, by request type (default: 0). */
   takesMs: Record<string, number>
 }
 
-/** Nodes whose questions reach each other as JSON. Node `n1` has the id `id-n1`. */
+/** Creates nodes that exchange admin requests as JSON. Node `n1` has the id `id-n1`. */
 export function flock(...names: string[]): FlockNode[] {
   const nodes = new Map<string, { node: FlockNode; answerers: Map<string, Answerer> }>()
   const ask = async (to: HostId, question: Question, deadlineMs = 3_000) => {

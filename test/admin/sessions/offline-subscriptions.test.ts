@@ -5,7 +5,7 @@ import type { StoredSession, SubscribeWish } from '../../../src/mqtt/index.ts'
 import { Everywhere } from '../../../src/rpc/broadcast.ts'
 import { flock } from './local-cluster.ts'
 
-test('a session that is away is subscribed by a node with clients, which knows the quotas, while there is one', async () => {
+test('an offline session is subscribed by a node with the mqtt role, if there is one, to enforce quotas', async () => {
   const done: string[] = []
   const members = [
     { id: 'id-api', state: 'alive', roles: ['api'] },

@@ -10,7 +10,7 @@ import { flock } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
-test('who is connected is shown while what is stored has no leader; of others nobody says that they are not there', async () => {
+test('without an inbox leader, connected clients are still shown and others are not reported as unknown', async () => {
   const nodes = flock('n1', 'n2')
   for (const { control } of nodes) {
     control.handle('session', ({ client }) => {
@@ -26,7 +26,7 @@ test('who is connected is shown while what is stored has no leader; of others no
   await expect(sessions.one(acme, 'away')).rejects.toMatchObject({ code: 'NO_QUORUM' })
 })
 
-test('what a node does for a client may take long while another one hangs, and is told as it is', async () => {
+test("an operation on a client's node may be slow, and a timeout is reported as an unknown outcome", async () => {
   const nodes = flock('n1', 'n2', 'n3')
   for (const [index, { control }] of nodes.entries()) {
     control.handle('session', () => ({ session: index === 1 ? { client: 'a', connectedAtMs: 1 } : null }))
@@ -46,5 +46,7 @@ test('what a node does for a client may take long while another one hangs, and i
   const end = { remove: false, elsewhere: null }
   expect(await sessions.end(acme, 'a', end)).toEqual({ client: 'a', disconnected: true, removed: false })
   nodes[1]!.takesMs = { 'session-end': 60_000 }
-  await expect(sessions.end(acme, 'a', end)).rejects.toThrow('connected to node n2, which may do it later, or not')
+  await expect(sessions.end(acme, 'a', end)).rejects.toThrow(
+    'node n2, where client "a" is connected, failed and may still take effect',
+  )
 })

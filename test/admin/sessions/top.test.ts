@@ -12,7 +12,7 @@ import { flock } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
 
-/** A front end whose connections are figures. */
+/** A fake broker whose connections are only counters. */
 function front(...clients: [tenant: string, clientId: string][]) {
   const sim = new World({ seed: 1 })
   const connections = clients.map(([tenant, clientId]) => {
@@ -31,7 +31,7 @@ function front(...clients: [tenant: string, clientId: string][]) {
   return { connections, traffic, look }
 }
 
-test('busy is who moves bytes now; slow, who loses messages or has much waiting', async () => {
+test('busy clients are ranked by current bytes, slow ones by drops and backlog', async () => {
   const { connections, traffic, look } = front(['acme', 'idle'], ['acme', 'busy'], ['acme', 'slow'], ['other', 'lost'])
   const [, busy, slow, lost] = connections
   const meanwhile = () => {
@@ -61,7 +61,7 @@ test('busy is who moves bytes now; slow, who loses messages or has much waiting'
   expect(few.tenants.map(({ tenant }) => tenant)).toEqual(['acme'])
 })
 
-test('the busiest of all nodes; tenants are summed', async () => {
+test('merges the busiest clients of all nodes and sums tenants', async () => {
   const nodes = flock('n1', 'n2')
   const tops = nodes.map(({ control, everywhere }, index) => {
     const client = {

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { readTrace } from '../../../src/cli/commands/traces.ts'
 
-test('whose events are missing in a trace is said once, apart from the events', async () => {
+test('an unresponsive node is reported once, separately from the events', async () => {
   const silent = [{ node: 'n2', error: 'it is dead' }]
   const event = { time: 't', node: 'n1', clientId: 'a', type: 'client.connected', reasonCode: 0, detail: {} } as const
   const of = { id: 'id', client: 'a', topic: null, address: null, until: 't' }

@@ -18,33 +18,33 @@ const event = (clientId: string, detail: BrokerEvent['detail'] = {}): BrokerEven
   ...{ type: 'publish.acknowledged', tenant: acme, clientId, timeMs: 0, reasonCode: 0, detail },
 })
 
-/** Clients whose events a trace has kept. */
+/** Returns the client ids of the events that a trace records. */
 function heard(wish: Partial<TraceWish>, events: BrokerEvent[], clients: string[] = []): string[] {
   const trace = new Trace(acme, { ...nobody, ...wish }, { clients })
   for (const each of events) trace.report(each)
   return trace.read(0, 100).events.map(({ clientId }) => clientId)
 }
 
-describe('what one node keeps of a trace', () => {
-  test('a client, and never one of another tenant', () => {
+describe('a trace on one node', () => {
+  test('matches a client id, only within its tenant', () => {
     const other = { ...event('a'), tenant: 'other' as TenantId }
     expect(heard({ client: 'a' }, [event('a'), event('b'), other, event('a')])).toEqual(['a', 'a'])
   })
 
-  test('topics that match, and subscriptions of just that filter', () => {
+  test('matches topics by filter, and subscriptions to exactly that filter', () => {
     const events = [event('a', { topic: 'x/1' }), event('b', { topic: 'y' }), event('c', { filter: 'x/+' }), event('d')]
     expect(heard({ topic: 'x/+' }, events)).toEqual(['a', 'c'])
     expect(heard({ topic: 'x/+', client: 'c' }, events)).toEqual(['c'])
-    // What has no topic is told as an empty one, and matches nothing.
+    // An event without a topic carries an empty one, which matches nothing.
     expect(heard({ topic: '#' }, [event('a', { topic: '' })])).toEqual([])
   })
 
-  test('an address: who is connected from there, and who comes', () => {
+  test('matches an address, for connected and newly connecting clients', () => {
     const events = [event('old'), event('new'), event('new', { address: '::1' }), event('new'), event('x')]
     expect(heard({ address: '::1' }, events, ['old'])).toEqual(['old', 'new', 'new'])
   })
 
-  test('the last ones, when there are too many; how many were lost is told', () => {
+  test('keeps the newest events when full, and counts the lost ones', () => {
     const trace = new Trace(acme, { ...nobody, client: 'a' }, { beganMs: 1_000 })
     for (let i = 0; i < 12_000; i++) trace.report(event('a', { topic: String(i) }))
     const { events, lost } = trace.read(0, 10_000)
@@ -58,7 +58,7 @@ describe('what one node keeps of a trace', () => {
   })
 })
 
-/** Nodes that trace, and their events. */
+/** Creates nodes with a trace service and an event bus each. */
 function world(...names: string[]) {
   const sim = new World({ seed: 1 })
   const { clock, random } = sim
@@ -75,8 +75,8 @@ function world(...names: string[]) {
   return { sim, nodes, publish }
 }
 
-describe('traces of all nodes', () => {
-  test('any node tells what all have heard, in order, and goes on from there', async () => {
+describe('cluster-wide traces', () => {
+  test('any node returns the events of all nodes in order, and continues from the cursor', async () => {
     const { nodes, publish } = world('n1', 'n2')
     const { id } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
     for (let i = 0; i < 6; i++) await publish(i % 2, i === 3 ? 'b' : 'a', String(i))
@@ -94,7 +94,7 @@ describe('traces of all nodes', () => {
     expect(events).toMatchObject([{ type: 'publish.acknowledged', clientId: 'a', detail: { topic: 'later' } }])
   })
 
-  test('a node that was away when it began takes part from the next look on', async () => {
+  test('a node that was down at the start joins the trace at the next read', async () => {
     const { nodes, publish } = world('n1', 'n2')
     nodes[1]!.node.up = false
     const { id, silent } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
@@ -108,7 +108,7 @@ describe('traces of all nodes', () => {
     expect(lost).toBe(0)
   })
 
-  test('a node that does not answer is named: to who reads, also a stream, and to who ends it', async () => {
+  test('an unresponsive node is reported by reads, streams and deletion', async () => {
     const { sim, nodes, publish } = world('n1', 'n2')
     const { traces } = nodes[0]!
     const { id } = await traces.begin(acme, { ...nobody, client: 'a' }, 60)
@@ -136,10 +136,10 @@ describe('traces of all nodes', () => {
     stop()
     nodes[1]!.node.up = false
     expect(await traces.end(acme, id)).toMatchObject({ id, silent: [{ node: 'n2' }] })
-    await expect(traces.end(acme, id)).rejects.toThrow(`There is no trace "${id}", as far as is known without n2`)
+    await expect(traces.end(acme, id)).rejects.toThrow(`There is no trace "${id}" (no response from n2)`)
   })
 
-  test('it ends by itself, can be read for some minutes, and is forgotten', async () => {
+  test('a trace expires, stays readable for a few minutes, and is then deleted', async () => {
     const { sim, nodes, publish } = world('n1')
     const { traces, events } = nodes[0]!
     const { id } = await traces.begin(acme, { ...nobody, address: '::1' }, 60)
@@ -154,7 +154,7 @@ describe('traces of all nodes', () => {
     await expect(traces.read(acme, id, { after: '', limit: 9 })).rejects.toMatchObject({ code: 'NOT_FOUND' })
   })
 
-  test('another tenant neither sees nor ends it; its own ends it everywhere', async () => {
+  test('another tenant cannot read or delete a trace; its owner deletes it on all nodes', async () => {
     const { nodes } = world('n1', 'n2')
     const { id } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
     const { traces, events } = nodes[1]!
@@ -168,7 +168,7 @@ describe('traces of all nodes', () => {
     expect(nodes[0]!.events.enabled('client.connected')).toBe(false)
   })
 
-  test('a tenant that has them all leaves room for others', async () => {
+  test('a tenant that uses all trace slots loses one to another tenant', async () => {
     const { nodes } = world('n1', 'n2')
     const { traces } = nodes[0]!
     const wish = { ...nobody, client: 'a' }
@@ -183,7 +183,7 @@ describe('traces of all nodes', () => {
     await expect(traces.end(acme, first.id)).rejects.toMatchObject({ code: 'NOT_FOUND' })
   })
 
-  test('there are so many at a time, and a cursor is one of its own', async () => {
+  test('the number of traces is limited, and invalid cursors are rejected', async () => {
     const { nodes } = world('n1')
     const { traces } = nodes[0]!
     const wish = { ...nobody, client: 'a' }

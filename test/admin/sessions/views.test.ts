@@ -25,7 +25,7 @@ const head = (client: string, fields: Partial<InboxHead> = {}): InboxHead => {
 }
 const nameOf = (id: string) => id.toUpperCase()
 
-/** One page of a list, as nodes and ranges give it. */
+/** Returns one page of client ids, as a node or range would. */
 function pageOf(clients: Iterable<string>, after: string, limit: number): { page: string[]; until: string | null } {
   const first = new FirstTexts(limit)
   for (const client of clients) if (compareTexts(client, after) > 0) first.add(client)
@@ -33,33 +33,36 @@ function pageOf(clients: Iterable<string>, after: string, limit: number): { page
   return { page: texts, until: more ? texts.at(-1)! : null }
 }
 
-test.each([1, 2, 7, 50])('pages of %d: who stays is seen once, in order, whoever comes and goes', (limit) => {
-  const random = seededRandom(limit)
-  const stay = Array.from({ length: 60 }, (_, i) => `s${i}`)
-  const places = [0, 1, 2, 3].map(() => new Set<string>())
-  // Of some both a node and a range tell.
-  for (const client of stay) for (let i = 0; i < 2; i++) places[random.below(4)]!.add(client)
-  const seen: string[] = []
-  for (let after = ''; ; ) {
-    places[random.below(4)]!.add(`x${random.below(100)}`)
-    places[random.below(4)]!.delete(`x${random.below(100)}`)
-    const pages = places.map((clients) => pageOf(clients, after, limit))
-    const nodes = pages.slice(0, 3).map(({ page, until }, i) => {
-      return { node: `n${i}`, page: { sessions: page.map((client) => open(client)), until } }
-    })
-    const stored = { heads: pages[3]!.page.map((client) => head(client)), next: pages[3]!.until }
-    const { known, next } = mergePages({ open: nodes, stored }, limit)
-    expect(known.length).toBeLessThanOrEqual(limit)
-    seen.push(...known.map(({ client }) => client))
-    if (next === null) break
-    expect(compareTexts(next, after)).toBeGreaterThan(0)
-    after = next
-  }
-  expect(seen).toEqual([...new Set(seen)].sort(compareTexts))
-  expect(seen.filter((client) => client.startsWith('s'))).toEqual(stay.toSorted(compareTexts))
-})
+test.each([1, 2, 7, 50])(
+  'pages of %d: each remaining client appears once and in order while others come and go',
+  (limit) => {
+    const random = seededRandom(limit)
+    const stay = Array.from({ length: 60 }, (_, i) => `s${i}`)
+    const places = [0, 1, 2, 3].map(() => new Set<string>())
+    // Some clients are reported by both a node and a range.
+    for (const client of stay) for (let i = 0; i < 2; i++) places[random.below(4)]!.add(client)
+    const seen: string[] = []
+    for (let after = ''; ; ) {
+      places[random.below(4)]!.add(`x${random.below(100)}`)
+      places[random.below(4)]!.delete(`x${random.below(100)}`)
+      const pages = places.map((clients) => pageOf(clients, after, limit))
+      const nodes = pages.slice(0, 3).map(({ page, until }, i) => {
+        return { node: `n${i}`, page: { sessions: page.map((client) => open(client)), until } }
+      })
+      const stored = { heads: pages[3]!.page.map((client) => head(client)), next: pages[3]!.until }
+      const { known, next } = mergePages({ open: nodes, stored }, limit)
+      expect(known.length).toBeLessThanOrEqual(limit)
+      seen.push(...known.map(({ client }) => client))
+      if (next === null) break
+      expect(compareTexts(next, after)).toBeGreaterThan(0)
+      after = next
+    }
+    expect(seen).toEqual([...new Set(seen)].sort(compareTexts))
+    expect(seen.filter((client) => client.startsWith('s'))).toEqual(stay.toSorted(compareTexts))
+  },
+)
 
-test('what a node tells and what is stored become one; the later connection counts', () => {
+test('live and persisted state are merged, and the newer connection wins', () => {
   const page = (...sessions: OpenSession[]): OpenPage => ({ sessions, until: null })
   const nodes = [
     { node: 'n1', page: page(open('a', { persistent: true, connectedAtMs: 5 }), open('b')) },
@@ -76,13 +79,13 @@ test('what a node tells and what is stored become one; the later connection coun
     ['a', 'online', 'n2', 7],
     ['b', 'online', 'n1', 3],
     ['c', 'offline', null, 7],
-    // Its node does not tell.
+    // Its node did not report it.
     ['d', 'online', 'N3', 7],
   ])
   expect(shown[2]).toMatchObject({ protocol: '3.1.1', disconnectedAt: '1970-01-01T00:00:02.000Z', connectedAt: null })
 })
 
-test('tenants are summed, up to where every node has told', () => {
+test('tenants are summed up to the end of the shortest page', () => {
   const page = (until: string | null, ...names: string[]) => ({
     tenants: names.map((tenant) => ({ tenant, connections: 2 })),
     until,
@@ -93,7 +96,7 @@ test('tenants are summed, up to where every node has told', () => {
     const { tenants, next } = mergeTenants(pages, limit)
     return { tenants: tenants.map(({ tenant, connections }) => [tenant, connections]), next }
   }
-  // What the first node has of `d` is not known yet.
+  // The first node has not reported `d` yet.
   expect(shown(5)).toEqual({ tenants: [a, b, c], next: 'c' })
   expect(shown(2)).toEqual({ tenants: [a, b], next: 'b' })
 })

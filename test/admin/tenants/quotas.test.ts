@@ -14,7 +14,7 @@ import { ManualClock } from '../../plugin/helpers.ts'
 
 const acme = 'acme' as TenantId
 
-test('use is summed over all nodes, beside its limit; a node that is dead is named', async () => {
+test('usage is summed over all nodes and shown with its limit, and a dead node is reported', async () => {
   const clock = new ManualClock()
   const settings = new SettingsSource({
     configured: { acme: { connectionsMax: 100 } },
@@ -50,7 +50,7 @@ test('use is summed over all nodes, beside its limit; a node that is dead is nam
       'Without n3: it is dead\n',
     ].join('\n'),
   )
-  // Without a majority of its ranges the rest is told all the same.
+  // If the retain ranges have no quorum, the other quotas are still reported.
   usage = () => Promise.reject(new BrokerError('NO_QUORUM', 'no leader'))
   const { quotas } = await desk.list(acme)
   expect(quotas.find(({ name }) => name === 'connections')).toMatchObject({ used: 41 })
@@ -58,7 +58,7 @@ test('use is summed over all nodes, beside its limit; a node that is dead is nam
   expect(formatQuotas({ ...list, quotas: retained, silent: [] })).toMatch(/retainTopics +not known +2000000 +-\n/)
 })
 
-test('reports of many tenants travel in pieces; damaged ones are left out', () => {
+test('large usage reports are split, and malformed ones are ignored', () => {
   const report = Object.fromEntries(Array.from({ length: 600 }, (_, i) => [`t${i}`, { connections: i }]))
   const letters = encodeLetters(report, true).map((bytes) => decodeLetter(bytes)!)
   expect(letters.map(({ whole }) => whole)).toEqual([true, false, false])

@@ -17,8 +17,8 @@ type Caller = ApiRequest['caller']
 const owner: Caller = { name: 'owner', role: 'admin', tenant: null }
 
 /**
- * One node, and what it says over HTTP. `before` runs once, between what the desk read and what it writes.
- * @param late the node has not heard of any record yet
+ * One node with the settings routes. `before` runs once, between the read and the write of a change.
+ * @param late whether the node's local copy of the meta range is still empty
  */
 function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta) => void; late?: boolean } = {}) {
   const meta = new LocalMeta().found('n1')
@@ -55,7 +55,7 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
 const find = (list: SettingList, name: string) => list.settings.find((setting) => setting.name === name)!
 
 describe('settings over HTTP', () => {
-  test('each is listed with who says it, and what it may be', async () => {
+  test('each setting is listed with its source and allowed values', async () => {
     const { ask } = world()
     const list = await ask('GET', '/tenants/acme/settings')
     expect(list).toMatchObject({ tenant: 'acme', version: 0 })
@@ -68,7 +68,7 @@ describe('settings over HTTP', () => {
     expect(find(await ask('GET', '/settings'), 'receiveMaximum')).toMatchObject({ value: 128, source: 'default' })
   })
 
-  test('some are set at once, and taken back to what was there before', async () => {
+  test('several settings are set atomically, and unsetting restores the inherited value', async () => {
     const { set, ask, settings } = world()
     const list = await set({ settings: { maximumQos: 0, packetBytesMax: '64KiB' } })
     expect(find(list, 'maximumQos')).toMatchObject({ value: 0, source: 'set' })
@@ -77,7 +77,7 @@ describe('settings over HTTP', () => {
     const back = await ask('DELETE', '/tenants/acme/settings/maximumQos')
     expect(find(back, 'maximumQos')).toMatchObject({ value: 1, source: 'configured' })
     expect(settings.of(acme)).toMatchObject({ maximumQos: 1, packetBytesMax: 65_536 })
-    // Without a setting there is no record.
+    // The record is deleted with its last setting.
     expect(await set({ settings: { packetBytesMax: null } })).toMatchObject({ version: 0 })
   })
 
@@ -106,13 +106,13 @@ describe('settings over HTTP', () => {
     expect((await set({ settings: { packetBytesMax: '2M' } }, '/settings')).warnings).toEqual(warnings)
   })
 
-  test('what is set for all comes before the configuration for all, and after what one tenant has', async () => {
+  test("API defaults override configured defaults, but not a tenant's own settings", async () => {
     const { set, settings } = world()
     const list = await set({ settings: { topicAliasMax: 1, maximumQos: 0 } }, '/settings')
     expect(find(list, 'topicAliasMax')).toMatchObject({ value: 1, source: 'set-for-all' })
     expect(settings.of(acme)).toMatchObject({ topicAliasMax: 1, maximumQos: 1 })
     expect(settings.of('other' as TenantId)).toMatchObject({ topicAliasMax: 1, maximumQos: 0 })
-    // A tenant may be called "default", and is one like others.
+    // A tenant named "default" is an ordinary tenant.
     await set({ settings: { topicAliasMax: 9 } }, '/tenants/default/settings')
     expect(settings.of('other' as TenantId).topicAliasMax).toBe(1)
     expect(settings.of('default' as TenantId).topicAliasMax).toBe(9)
@@ -130,11 +130,13 @@ describe('settings over HTTP', () => {
     expect(meta.observer.state.revision).toBe(revision)
   })
 
-  test('a version that is no more changes nothing; without one, a change of others stays', async () => {
+  test('a stale version changes nothing, and an unconditional change keeps concurrent ones', async () => {
     const { set, settings } = world()
     const { version } = await set({ settings: { maximumQos: 0 } })
     await set({ settings: { receiveMaximum: 5 }, version })
-    await expect(set({ settings: { receiveMaximum: 6 }, version })).rejects.toThrow(/have version \d+, not \d+; look/)
+    await expect(set({ settings: { receiveMaximum: 6 }, version })).rejects.toThrow(
+      /have version \d+, not \d+; read them again/,
+    )
     expect(settings.of(acme)).toMatchObject({ maximumQos: 0, receiveMaximum: 5 })
 
     const value = new TextEncoder().encode('{"topicAliasMax":7}')
@@ -144,7 +146,7 @@ describe('settings over HTTP', () => {
     expect(raced.settings.of(acme)).toMatchObject({ maximumQos: 0, topicAliasMax: 7 })
   })
 
-  test('what was set through another node a moment ago is taken back', async () => {
+  test('a setting just made through another node can be unset', async () => {
     const { meta, ask, settings } = world({ late: true })
     const value = new TextEncoder().encode('{"maximumQos":0,"topicAliasMax":7}')
     meta.one({ type: 'set', changes: [{ section: 'tenants', name: 'acme', value, expected: null }] })
@@ -154,13 +156,17 @@ describe('settings over HTTP', () => {
     expect(settings.of(acme).topicAliasMax).toBe(5)
   })
 
-  test('whoever belongs to one tenant reads its settings, and does not widen them', async () => {
+  test('a token restricted to a tenant can read its settings but not change them', async () => {
     const { ask } = world()
     const caller = { name: 'acme', role: 'admin', tenant: acme } as const
     expect(await ask('GET', '/tenants/acme/settings', { caller })).toMatchObject({ tenant: 'acme' })
     const body = { settings: { connectionsMax: 1_000 } }
-    await expect(ask('PUT', '/tenants/acme/settings', { caller, body })).rejects.toThrow(/not for tenants to decide/)
-    await expect(ask('DELETE', '/tenants/acme/settings/maximumQos', { caller })).rejects.toThrow(/not for tenants/)
+    await expect(ask('PUT', '/tenants/acme/settings', { caller, body })).rejects.toThrow(
+      /requires a cluster-wide token/,
+    )
+    await expect(ask('DELETE', '/tenants/acme/settings/maximumQos', { caller })).rejects.toThrow(
+      /requires a cluster-wide token/,
+    )
   })
 })
 
@@ -172,7 +178,7 @@ test('a newer version may have written settings that this one does not know', ()
   expect(settings.of(acme)).not.toHaveProperty('moon')
 })
 
-test('the table shows values as they may be given', async () => {
+test('the table shows values in their input format', async () => {
   const { set } = world()
   const list = await set({ settings: { packetBytesMax: 65_536 } })
   const shown = formatSettings({ ...list, settings: [find(list, 'packetBytesMax'), find(list, 'topicAliasMax')] })

@@ -4,7 +4,7 @@ import { Simulation } from '../../durability/simulation.ts'
 
 const TEXTS = ['a', 'b', 'c', 'd', 'e'].map((letter) => letter.repeat(400))
 
-/** A whole node with these settings, and a client of it. */
+/** Starts a node with these tenant settings and connects a client to it. */
 async function start(settings: Partial<TenantSettings>) {
   const simulation = new Simulation(1, { settings })
   simulation.node.start()
@@ -13,7 +13,7 @@ async function start(settings: Partial<TenantSettings>) {
   return { simulation, client }
 }
 
-test('queueBytesMax: a session that is away gets the latest of as many bytes', async () => {
+test('queueBytesMax: an offline session keeps the newest messages that fit', async () => {
   const { simulation, client } = await start({ queueBytesMax: 1_000 })
   const away = simulation.talker()
   await away.connect('away')
@@ -27,7 +27,7 @@ test('queueBytesMax: a session that is away gets the latest of as many bytes', a
   expect(back.payloads).toEqual(TEXTS.slice(-2))
 })
 
-test('retainBytesMax: a message beyond it is refused, and one that takes the place of another is not', async () => {
+test('retainBytesMax: a message over the limit is rejected, but a replacement is accepted', async () => {
   const { simulation, client } = await start({ retainBytesMax: 1_000 })
   const codes: (number | undefined)[] = []
   for (const [i, topic] of ['a', 'b', 'c', 'a'].entries()) {

@@ -18,7 +18,7 @@ function instance(node: string, tags: string[], reference: string | null = `${no
   }
 }
 
-/** A `meta` range that does what it is told, and a node that follows it. */
+/** A fake `meta` range, and a node that watches it. */
 function world(instances: ServiceInstance[] = []) {
   const observer = new MetaObserver()
   const { state } = observer
@@ -53,7 +53,7 @@ const client = (tenant: string, protocol: 3 | 4 | 5 = 5) => {
   return { protocol, tenant: tenant as TenantId, clientId: 'c', address: '' }
 }
 
-test('clients are sent to the nodes of their tenant; who cannot be sent is served here, or refused', async () => {
+test("clients are redirected to their tenant's nodes, or else served locally or rejected", async () => {
   const { desk, directory } = world([
     instance('n1', ['here']),
     instance('n2', ['gold']),
@@ -77,7 +77,7 @@ test('clients are sent to the nodes of their tenant; who cannot be sent is serve
   expect(balancer.redirect(client('acme'))).toBeNull()
 })
 
-test("a balancer of the user's own goes first", async () => {
+test('a balancer plugin takes precedence', async () => {
   const { desk, directory } = world([instance('n2', ['gold'])])
   await desk.set({ prefix: '*', tag: 'gold', otherwise: 'any' }, 'me')
   const own = { permanent: true, reference: 'own:1' }
@@ -87,7 +87,7 @@ test("a balancer of the user's own goes first", async () => {
   expect(balancer.redirect(client('acme'))).toMatchObject({ reference: 'n2:1883' })
 })
 
-test('rules are listed with the nodes that they name', async () => {
+test('rules are listed with their matching nodes', async () => {
   const { desk } = world([instance('n3', ['gold'], null), instance('n2', ['gold', 'zone=eu'])])
   expect(formatTraffic(desk.list())).toBe('There are no rules: any node serves any tenant.\n')
   const nodes = [
@@ -105,11 +105,11 @@ acme     gold     any        n2 (n2:1883), n3 (without mqtt.rebalance.reference)
   )
 })
 
-test('wrong rules are refused, and those of a newer version left out', async () => {
+test('invalid rules are rejected, and those of a newer version are ignored', async () => {
   const { desk, directory, put, log } = world()
   const set = (prefix: string, tag: string) => desk.set({ prefix, tag, otherwise: 'any' }, 'me')
-  await expect(set('a/b', 'gold')).rejects.toThrow('"a/b" is no prefix: it must be how tenants\' names begin')
-  await expect(set('acme', 'zone=')).rejects.toThrow('"zone=" is no tag: it must be one of node.tags')
+  await expect(set('a/b', 'gold')).rejects.toThrow('"a/b" is not a valid prefix: it must be the start of a tenant name')
+  await expect(set('acme', 'zone=')).rejects.toThrow('"zone=" is not a valid tag: it must be one of node.tags')
   await expect(desk.remove('acme', 'me')).rejects.toMatchObject({ code: 'NOT_FOUND' })
   for (let i = 0; i < 1_000; i++) directory.set({ prefix: `t${i}`, tag: 'gold', otherwise: 'any' })
   await expect(set('acme', 'gold')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
