@@ -115,7 +115,9 @@ test('pub and sub over the API deliver retained messages, then live ones', async
 
 test('pub and sub over the API report errors and timeouts', async () => {
   expect(await flockmq('pub', '-t', '$SYS/a', '-m', 'x')).toMatch(/^1 flockmq: Cannot publish to .*not authorized/)
-  expect(await flockmq('sub', '-t', '$share/g/a')).toMatch(/^1 flockmq: Cannot read messages: .* is shared/)
+  expect(await flockmq('sub', '-t', '$share/g/a')).toMatch(
+    /^1 flockmq: Cannot stream messages: .* is a shared subscription/,
+  )
   expect(await flockmq('sub', '-t', 'a', '--will-topic', 'w')).toMatch(/^2 flockmq: --will-topic applies only to MQTT/)
   expect(await flockmq('sub', '-t', 'quiet', '-C', '1', '-W', '1')).toBe('1 flockmq: Received only 0 of 1 messages\n')
   // --url selects MQTT even if FLOCKMQ_API_URL is set.

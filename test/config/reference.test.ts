@@ -1,7 +1,7 @@
 /** Generates conf/*.yml and docs/configuration-reference.md from the schema. Run this file with `-u` to update them. */
 import { expect, test } from 'vitest'
+import type { GroupOption, MapOption, ScalarOption } from '../../src/base/option.ts'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
-import type { GroupOption, MapOption, ScalarOption } from '../../src/base/options.ts'
 import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'

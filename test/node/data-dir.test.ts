@@ -83,7 +83,7 @@ test('a mount point and the leftovers of a crashed first start do not count as f
 test('a directory with foreign content is rejected and left untouched', () => {
   const path = emptyFolder()
   writeFileSync(join(path, 'thesis.tex'), 'x')
-  expect(() => openDataFolder(path)).toThrow(/it holds other things \(thesis\.tex\) and no flockmq\.json/)
+  expect(() => openDataFolder(path)).toThrow(/it contains other files \(thesis\.tex\) and no flockmq\.json/)
   expect(readdirSync(path)).toEqual(['thesis.tex'])
 })
 

@@ -9,7 +9,7 @@ import type { HostId } from '../../src/base/ids.ts'
 import { identityOf, metadataOf, type NodeIdentity } from '../../src/cluster/member-metadata.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import type { Address } from '../../src/cluster/underlay/index.ts'
-import * as tiding from '../../src/kv/controller/store-report-codec.ts'
+import * as report from '../../src/kv/controller/store-report-codec.ts'
 import { openDataFolder } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
 import type { TrafficRule } from '../../src/rpc/index.ts'
@@ -21,9 +21,9 @@ const key = Buffer.from('k')
 
 // --- between nodes
 
-frozen<tiding.RangeTiding>(
+frozen<report.RangeTiding>(
   'range report of a leader',
-  { encode: tiding.encodeRangeTiding, decode: tiding.decodeRangeTiding },
+  { encode: report.encodeRangeTiding, decode: report.decodeRangeTiding },
   {
     range: [
       {
@@ -39,14 +39,14 @@ frozen<tiding.RangeTiding>(
   },
 )
 const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: true }
-frozen<tiding.StoreTiding>(
+frozen<report.StoreTiding>(
   'store report',
-  { encode: tiding.encodeStoreTiding, decode: tiding.decodeStoreTiding },
+  { encode: report.encodeStoreTiding, decode: report.decodeStoreTiding },
   { store: [store, '0180808080802003808080808040'] },
 )
-frozen<tiding.StoreTiding>(
+frozen<report.StoreTiding>(
   'store report of an older version, without the disk size',
-  { encode: null, decode: tiding.decodeStoreTiding },
+  { encode: null, decode: report.decodeStoreTiding },
   { store: [{ ...store, diskBytes: 0 }, '01 8080808080 20 03'] },
 )
 frozen<NodeIdentity>(
