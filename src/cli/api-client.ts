@@ -35,14 +35,14 @@ export interface NodeRequest {
 /**
  * Sends an API request to the node that the flags select. An error response fails the command with the API's message.
  */
-export async function askNode<Answer>(flags: NodeFlags, request: NodeRequest): Promise<Answer> {
+export async function askNode<Result>(flags: NodeFlags, request: NodeRequest): Promise<Result> {
   return await askTarget(targetOf(flags), request)
 }
 
-export async function askTarget<Answer>(target: Target, request: NodeRequest): Promise<Answer> {
+export async function askTarget<Result>(target: Target, request: NodeRequest): Promise<Result> {
   const response = await openAnswer(target, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
-  const answer = parsed(await readText(response).catch((error) => failed(target, request, error)))
-  return (answer as Answer | null) ?? failed(target, request, new Error('the response is not JSON'))
+  const result = parsed(await readText(response).catch((error) => failed(target, request, error)))
+  return (result as Result | null) ?? failed(target, request, new Error('the response is not JSON'))
 }
 
 /**

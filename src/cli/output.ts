@@ -28,15 +28,15 @@ export function show<Found>(flags: ShowFlags, found: Found, format: (found: Foun
  */
 export async function watch<Found>(
   flags: WatchFlags,
-  { look, format, everyMs = WATCH_MS }: { look(): Promise<Found>; format(found: Found): string; everyMs?: number },
+  { query, format, everyMs = WATCH_MS }: { query(): Promise<Found>; format(found: Found): string; everyMs?: number },
 ): Promise<Found> {
   if (!flags.watch) {
-    const found = await look()
+    const found = await query()
     show(flags, found, format)
     return found
   }
   for (;;) {
-    const found = await look()
+    const found = await query()
     const clear = process.stdout.isTTY ? CLEAR_SCREEN : ''
     process.stdout.write(flags.json ? formatJson(found) : `${clear}${escapeLines(format(found))}`)
     await delay(everyMs)

@@ -9,7 +9,7 @@ import type { HostId } from '../../src/base/ids.ts'
 import { identityOf, metadataOf, type NodeIdentity } from '../../src/cluster/member-metadata.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import type { Address } from '../../src/cluster/underlay/index.ts'
-import * as report from '../../src/kv/controller/store-report-codec.ts'
+import * as reportCodec from '../../src/kv/controller/store-report-codec.ts'
 import { openDataFolder } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
 import type { TrafficRule } from '../../src/rpc/index.ts'
@@ -21,9 +21,9 @@ const key = Buffer.from('k')
 
 // --- between nodes
 
-frozen<report.RangeTiding>(
+frozen<reportCodec.RangeTiding>(
   'range report of a leader',
-  { encode: report.encodeRangeTiding, decode: report.decodeRangeTiding },
+  { encode: reportCodec.encodeRangeTiding, decode: reportCodec.decodeRangeTiding },
   {
     range: [
       {
@@ -39,14 +39,14 @@ frozen<report.RangeTiding>(
   },
 )
 const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: true }
-frozen<report.StoreTiding>(
+frozen<reportCodec.StoreTiding>(
   'store report',
-  { encode: report.encodeStoreTiding, decode: report.decodeStoreTiding },
+  { encode: reportCodec.encodeStoreTiding, decode: reportCodec.decodeStoreTiding },
   { store: [store, '0180808080802003808080808040'] },
 )
-frozen<report.StoreTiding>(
+frozen<reportCodec.StoreTiding>(
   'store report of an older version, without the disk size',
-  { encode: null, decode: report.decodeStoreTiding },
+  { encode: null, decode: reportCodec.decodeStoreTiding },
   { store: [{ ...store, diskBytes: 0 }, '01 8080808080 20 03'] },
 )
 frozen<NodeIdentity>(

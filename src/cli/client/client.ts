@@ -38,7 +38,7 @@ type Response = Connack | Ack | Suback | Ping
 export type Take = (message: Publish) => boolean
 
 interface PendingRequest {
-  resolve(answer: Response): void
+  resolve(response: Response): void
   reject(error: Error): void
 }
 
@@ -111,9 +111,9 @@ export class MqttClient {
     }
     packet.packetId = this.#nextPacketId()
     const { packetId } = packet
-    const answer = await this.#request(packetId, packet)
-    const reasonCode = 'reasonCode' in answer ? answer.reasonCode : REASON.PROTOCOL_ERROR
-    if (answer.type === 'pubrec' && reasonCode < 0x80) {
+    const response = await this.#request(packetId, packet)
+    const reasonCode = 'reasonCode' in response ? response.reasonCode : REASON.PROTOCOL_ERROR
+    if (response.type === 'pubrec' && reasonCode < 0x80) {
       await this.#request(packetId, { type: 'pubrel', packetId, reasonCode: REASON.SUCCESS, properties: {} })
     }
     return reasonCode
@@ -122,8 +122,8 @@ export class MqttClient {
   /** Resolves with one SUBACK reason code per subscription. */
   async subscribe(subscriptions: Subscription[]): Promise<number[]> {
     const packetId = this.#nextPacketId()
-    const answer = await this.#request(packetId, { type: 'subscribe', packetId, subscriptions, properties: {} })
-    return (answer as Suback).reasonCodes
+    const response = await this.#request(packetId, { type: 'subscribe', packetId, subscriptions, properties: {} })
+    return (response as Suback).reasonCodes
   }
 
   /**
@@ -154,10 +154,10 @@ export class MqttClient {
     })
   }
 
-  #onResponse(packetId: number, answer: Response): void {
+  #onResponse(packetId: number, response: Response): void {
     const waiting = this.#pending.get(packetId)
     this.#pending.delete(packetId)
-    waiting?.resolve(answer)
+    waiting?.resolve(response)
     this.#wake()
   }
 

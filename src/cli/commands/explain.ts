@@ -9,8 +9,8 @@ import { type TenantFlags, tenantPath, withTenantTitle } from '../tenant-option.
 /** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const path = `${tenantPath(flags.tenant)}/explain?${new URLSearchParams({ topic })}`
-  const look = () => askNode<Explanation>(flags, { to: 'explain a topic', path })
-  const { complete } = await watch(flags, { look, format: withTenantTitle(flags, formatExplanation) })
+  const query = () => askNode<Explanation>(flags, { to: 'explain a topic', path })
+  const { complete } = await watch(flags, { query, format: withTenantTitle(flags, formatExplanation) })
   return complete ? EXIT.ok : EXIT.notReady
 }
 

@@ -28,8 +28,8 @@ async function list(flags: ShowFlags): Promise<number> {
 
 async function hold(held: boolean, flags: ShowFlags): Promise<number> {
   const to = held ? 'hold the gates' : 'release the gates'
-  const answer = await askNode<{ held: boolean }>(flags, { to, method: held ? 'PUT' : 'DELETE', path: '/gates/hold' })
-  return show(flags, answer, formatHold)
+  const response = await askNode<{ held: boolean }>(flags, { to, method: held ? 'PUT' : 'DELETE', path: '/gates/hold' })
+  return show(flags, response, formatHold)
 }
 
 function formatGates(found: GateList): string {

@@ -10,7 +10,7 @@ import { formatDetails, type NodeStatus } from './stop-status.ts'
 /** Prints the cluster members as the target node sees them. */
 export async function members(flags: WatchFlags): Promise<number> {
   const { cluster } = await watch<MemberList>(flags, {
-    look: () => askNode(flags, { to: 'list the members', path: '/members' }),
+    query: () => askNode(flags, { to: 'list the members', path: '/members' }),
     format: (list) => formatMembers(list, Date.now()),
   })
   return cluster.id === null ? EXIT.notReady : EXIT.ok

@@ -82,12 +82,12 @@ async function publishAll(
   const open = new Set<Promise<void>>()
   for await (const payload of payloads) {
     await client.ready()
-    const answer = client.publish({ topic, payload, qos, retain, properties }).then((reason) => {
+    const acknowledged = client.publish({ topic, payload, qos, retain, properties }).then((reason) => {
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
-      open.delete(answer)
+      open.delete(acknowledged)
     })
-    answer.catch(() => {}) // The caller reports the lost connection.
-    open.add(answer)
+    acknowledged.catch(() => {}) // The caller reports the lost connection.
+    open.add(acknowledged)
   }
   await Promise.all(open)
   await client.settled()

@@ -25,12 +25,12 @@ export function addQuotas(program: Command, finish: (exitCode: number) => void):
 }
 
 async function quotas(tenant: string, flags: WatchFlags & { all?: boolean }): Promise<number> {
-  const look = async () => {
+  const query = async () => {
     const list = await askNode<QuotaList>(flags, { to: 'show quotas', path: `${tenantPath(tenant)}/quotas` })
     if (flags.all) return list
     return { ...list, quotas: list.quotas.filter(({ used, limit }) => used !== 0 || limit !== null) }
   }
-  await watch(flags, { look, format: formatQuotas })
+  await watch(flags, { query, format: formatQuotas })
   return EXIT.ok
 }
 

@@ -15,7 +15,7 @@ const HEADER_END = ['SIZE', 'WRITES/S', 'QUERIES/S', 'NOTE']
 /** Prints the ranges of the cluster with their replicas. */
 export async function ranges(flags: WatchFlags & { service?: string }): Promise<number> {
   const { service = null } = flags
-  const { ranges: found } = await watch(flags, { look: () => fetchAll(flags, service), format: formatRanges })
+  const { ranges: found } = await watch(flags, { query: () => fetchAll(flags, service), format: formatRanges })
   return found.length > 0 && found.every(({ leader }) => leader !== null) ? EXIT.ok : EXIT.notReady
 }
 

@@ -12,7 +12,7 @@ interface ServiceList {
 
 /** Prints the nodes on which each service runs. */
 export async function services(flags: WatchFlags): Promise<number> {
-  const look = async () => {
+  const query = async () => {
     const { members } = await askNode<MemberList>(flags, { to: 'list the members', path: '/members' })
     const found = await askNode<ServiceList>(flags, { to: 'list services', path: '/services' })
     const nameOf = (node: string) => members.find(({ id }) => id === node)?.name ?? node
@@ -20,7 +20,7 @@ export async function services(flags: WatchFlags): Promise<number> {
       .flat()
       .map((instance) => ({ name: nameOf(instance.node), ...instance }))
   }
-  await watch(flags, { look, format: formatServices })
+  await watch(flags, { query, format: formatServices })
   return EXIT.ok
 }
 

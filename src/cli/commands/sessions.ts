@@ -23,7 +23,7 @@ const EXPIRE_MS_MAX = 60_000
 export async function listSessions(flags: ListFlags): Promise<number> {
   if (flags.online && flags.offline) throw new CommandError(EXIT.usage, 'Use --online or --offline, not both')
   const format = withTenantTitle(flags, (list: SessionList) => formatSessions(list, Date.now()))
-  await watch(flags, { look: () => fetchSessions(flags), format })
+  await watch(flags, { query: () => fetchSessions(flags), format })
   return EXIT.ok
 }
 
@@ -49,14 +49,14 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
 
 /** Prints one session with its subscriptions. */
 export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  const look = async () => {
+  const query = async () => {
     const session = await askNode<SessionInfo>(flags, { to: 'show a session', path: clientPath(client, flags) })
     return { session, ...(await askSubscriptions(client, flags)) }
   }
-  const format = ({ session, subscriptions }: Awaited<ReturnType<typeof look>>) => {
+  const format = ({ session, subscriptions }: Awaited<ReturnType<typeof query>>) => {
     return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}`
   }
-  await watch(flags, { look, format })
+  await watch(flags, { query, format })
   return EXIT.ok
 }
 
@@ -81,9 +81,9 @@ export async function expireSessions(flags: TenantFlags & { idle: number }): Pro
     const path = `${tenantPath(flags.tenant)}/sessions/expire`
     const body = { idleSeconds: flags.idle, after }
     const request = { to: 'expire sessions', path, method: 'POST', body, msMax: EXPIRE_MS_MAX } as const
-    const answer: Expired = await askNode(flags, request)
-    expired += answer.expired
-    after = answer.next
+    const response: Expired = await askNode(flags, request)
+    expired += response.expired
+    after = response.next
   }
   return show(flags, { expired }, () => `ended ${expired} ${expired === 1 ? 'session' : 'sessions'}\n`)
 }

@@ -8,8 +8,8 @@ const NUMERIC_COLUMNS = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
 
 /** Prints the size, free space and replica counts of each node's store. */
 export async function stores(flags: WatchFlags): Promise<number> {
-  const look = () => askNode<StoreList>(flags, { to: 'list the stores', path: '/stores' })
-  await watch(flags, { look, format: formatStores })
+  const query = () => askNode<StoreList>(flags, { to: 'list the stores', path: '/stores' })
+  await watch(flags, { query, format: formatStores })
   return EXIT.ok
 }
 

@@ -10,7 +10,7 @@ const PAGE = '1000'
 
 /** Prints the subscriptions of a client. */
 export async function listSubscriptions(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  await watch(flags, { look: () => askSubscriptions(client, flags), format: formatSubscriptions })
+  await watch(flags, { query: () => askSubscriptions(client, flags), format: formatSubscriptions })
   return EXIT.ok
 }
 

@@ -9,7 +9,7 @@ import { formatLine, formatTable } from '../table.ts'
 export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
   const { after = '', limit } = flags
   const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
-  await watch(flags, { look: () => askNode<TenantList>(flags, { to: 'list tenants', path }), format: formatTenants })
+  await watch(flags, { query: () => askNode<TenantList>(flags, { to: 'list tenants', path }), format: formatTenants })
   return EXIT.ok
 }
 

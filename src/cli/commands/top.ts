@@ -10,9 +10,9 @@ import { tenantPath } from '../tenant-option.ts'
 export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
   const { tenant, limit } = flags
   const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
-  const look = () => askNode<Top>(flags, { to: 'list the busiest clients', path })
+  const query = () => askNode<Top>(flags, { to: 'list the busiest clients', path })
   // No delay between refreshes: each request already samples for one second.
-  await watch(flags, { look, format: formatTop, everyMs: 0 })
+  await watch(flags, { query, format: formatTop, everyMs: 0 })
   return EXIT.ok
 }
 

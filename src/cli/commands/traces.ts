@@ -32,9 +32,9 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
 /**
  * Prints the events of a trace until it finishes, the user interrupts it, or standard output is closed.
  *
- * @param request fetches one page of events
+ * @param fetchPage fetches one page of events
  */
-export async function readTrace(id: string, flags: TenantFlags, ask = askNode<TracePage>): Promise<number> {
+export async function readTrace(id: string, flags: TenantFlags, fetchPage = askNode<TracePage>): Promise<number> {
   let interrupted = false
   const interrupt = () => {
     interrupted = true
@@ -46,7 +46,7 @@ export async function readTrace(id: string, flags: TenantFlags, ask = askNode<Tr
   const missing = new Set<string>()
   for (let after: string | null = ''; after !== null && !interrupted; ) {
     const path = `${pathOf(flags)}/${encodeURIComponent(id)}?${new URLSearchParams({ after, limit: PAGE })}`
-    const page = await ask(flags, { to: 'read a trace', path })
+    const page = await fetchPage(flags, { to: 'read a trace', path })
     for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
     if (page.lost > 0) process.stderr.write(`${page.lost} events were dropped: the trace buffer was full\n`)
     process.stderr.write(formatSilent(page.silent.filter(({ node }) => !missing.has(node))))

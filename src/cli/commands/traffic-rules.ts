@@ -44,8 +44,8 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
 }
 
 async function traffic(flags: WatchFlags): Promise<number> {
-  const look = () => askNode<TrafficList>(flags, { to: 'list traffic rules', path: '/traffic' })
-  await watch(flags, { look, format: formatTraffic })
+  const query = () => askNode<TrafficList>(flags, { to: 'list traffic rules', path: '/traffic' })
+  await watch(flags, { query, format: formatTraffic })
   return EXIT.ok
 }
 
