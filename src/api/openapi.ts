@@ -35,7 +35,7 @@ export const PROBES: readonly Probe[] = [
   {
     url: '/metrics',
     role: 'read',
-    summary: 'Returns the metrics of this node in the Prometheus text format.',
+    summary: 'Return the metrics of this node in the Prometheus text format.',
     content: { 'text/plain': { schema: { type: 'string' } } },
   },
 ]

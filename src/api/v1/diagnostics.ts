@@ -41,7 +41,7 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
   return [
     {
       ...{ method: 'GET', path: '/tenants/:tenant/explain', role: 'read', tag: 'sessions', result: EXPLANATION },
-      summary: 'Shows which subscriptions match a topic, and where their messages are queued.',
+      summary: 'Show which subscriptions match a topic, and where their messages are queued.',
       query: { topic: { type: 'string' } },
       needs: ['topic'],
       answer: ({ params, query: { topic = '' } }) => {
@@ -50,17 +50,17 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
       },
     },
     {
-      ...{ method: 'GET', path, role: 'operate', tag, summary: 'Lists the traces of a tenant.' },
+      ...{ method: 'GET', path, role: 'operate', tag, summary: 'List the traces of a tenant.' },
       answer: ({ params }) => traces.list(tenantOf(params)),
     },
     {
       ...{ method: 'POST', path, role: 'operate', tag, body: TRACE },
-      summary: 'Starts a time-limited trace of a client, topic or address on all nodes.',
+      summary: 'Start a time-limited trace of a client, topic or address on all nodes.',
       answer: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
     },
     {
       ...{ method: 'GET', path: one, role: 'operate', tag, query: PAGE },
-      summary: "Returns a page of a trace's events. `next` is null once the trace has ended and all events were read.",
+      summary: "Return a page of a trace's events. `next` is null once the trace has ended and all events were read.",
       answer: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
     },
     {
@@ -69,22 +69,22 @@ export function watchRoutes(parts: { explain: Explain; traces: Traces; top: TopC
         path: `${one}/events`,
         role: 'operate',
         tag,
-        summary: "Streams a trace's events. A `silent` event lists the nodes that do not respond.",
+        summary: "Stream a trace's events. A `silent` event lists the nodes that do not respond.",
       },
       stream: ({ params }, sink) => streamTrace(traces, tenantOf(params), params.id!, sink, clock),
     },
     {
-      ...{ method: 'DELETE', path: one, role: 'operate', tag, summary: 'Stops a trace and discards its events.' },
+      ...{ method: 'DELETE', path: one, role: 'operate', tag, summary: 'Stop a trace and discard its events.' },
       answer: ({ params }) => traces.end(tenantOf(params), params.id!),
     },
     {
       ...{ method: 'GET', path: '/tenants/:tenant/top', role: 'read', tag: 'sessions', query: TOP },
-      summary: "Samples a tenant's clients for one second and lists the busiest and the slowest.",
+      summary: "Sample a tenant's clients for one second and list the busiest and the slowest.",
       answer: ({ params, query }) => top.look(tenantOf(params), limitOf(query)),
     },
     {
       ...{ method: 'GET', path: '/top', role: 'read', tag: 'sessions', query: TOP },
-      summary: 'Samples all clients for one second and lists the busiest, the slowest, and the busiest tenants.',
+      summary: 'Sample all clients for one second and list the busiest, the slowest, and the busiest tenants.',
       answer: ({ query }) => top.look(null, limitOf(query)),
     },
   ]

@@ -21,7 +21,7 @@ export function gateRoutes(gates: Gates): ApiRoute[] {
   return [
     {
       ...{ method: 'GET', path: '/gates', role: 'read', tag: 'cluster' },
-      summary: 'Lists the feature gates, whether each is open, and the nodes that lack its feature.',
+      summary: 'List the feature gates, whether each is open, and the nodes that lack its feature.',
       result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
       answer: () => gates.list(),
     },
@@ -29,7 +29,7 @@ export function gateRoutes(gates: Gates): ApiRoute[] {
       ...{
         ...hold,
         method: 'PUT',
-        summary: 'Holds closed feature gates closed, so that an upgrade can be rolled back.',
+        summary: 'Hold closed feature gates closed, so that an upgrade can be rolled back.',
       },
       answer: () => gates.hold(true),
     },
@@ -37,7 +37,7 @@ export function gateRoutes(gates: Gates): ApiRoute[] {
       ...{
         ...hold,
         method: 'DELETE',
-        summary: 'Releases the hold. Each gate opens permanently once all nodes support its feature.',
+        summary: 'Release the hold. Each gate opens permanently once all nodes support its feature.',
       },
       answer: () => gates.hold(false),
     },

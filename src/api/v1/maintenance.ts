@@ -36,12 +36,12 @@ export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
   const node = { path: '/drain/:node', tag: 'cluster', result: DRAIN } as const
   return [
     {
-      ...{ ...log, method: 'GET', role: 'read', summary: 'Shows the log level of each node.' },
+      ...{ ...log, method: 'GET', role: 'read', summary: 'Show the log level of each node.' },
       answer: () => levels.list(),
     },
     {
       ...{ ...log, method: 'PUT', role: 'operate' },
-      summary: 'Sets the log level of one node or all nodes, until they restart.',
+      summary: 'Set the log level of one node or all nodes, until they restart.',
       body: {
         type: 'object',
         required: ['level'],
@@ -60,13 +60,13 @@ export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
         ...node,
         method: 'GET',
         role: 'read',
-        summary: 'Shows the drain progress of a node: its remaining clients and range leaderships.',
+        summary: 'Show the drain progress of a node: its remaining clients and range leaderships.',
       },
       answer: ({ params }) => drain.info(params.node!),
     },
     {
       ...{ ...node, method: 'POST', role: 'operate' },
-      summary: 'Drains a node for maintenance: transfers its range leaderships and moves its clients to other nodes.',
+      summary: 'Drain a node for maintenance: transfer its range leaderships and move its clients to other nodes.',
       body: {
         type: 'object',
         properties: { perSecond: { type: 'integer', minimum: 1, description: 'Clients to disconnect per second.' } },
@@ -80,7 +80,7 @@ export function upkeepRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
         ...node,
         method: 'DELETE',
         role: 'operate',
-        summary: 'Cancels a drain, so that the node accepts clients again.',
+        summary: 'Cancel a drain, so that the node accepts clients again.',
       },
       answer: ({ params }) => drain.cancel(params.node!),
     },

@@ -30,14 +30,14 @@ export function publishRoutes(
   return [
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish', bodyBytesMax },
-      summary: 'Publishes a message. At QoS 1 and 2, responds once the message is persisted.',
+      summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', properties: PUBLISHED },
       answer: (request) => publisher.publish(tenantOf(request), request.body as GivenMessage),
     },
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/publish/batch', bodyBytesMax },
-      summary: 'Publishes up to 1,000 messages in order and returns a result for each.',
+      summary: 'Publish up to 1,000 messages in order and return a result for each.',
       body: {
         type: 'object',
         required: ['messages'],
@@ -59,7 +59,7 @@ export function publishRoutes(
     },
     {
       ...{ ...place, method: 'GET', path: '/tenants/:tenant/messages' },
-      summary: 'Streams matching messages from the whole cluster as server-sent events.',
+      summary: 'Stream matching messages from the whole cluster as server-sent events.',
       query: {
         filter: {
           anyOf: [{ type: 'string' }, { type: 'array', items: { type: 'string' } }],

@@ -16,18 +16,18 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   return [
     {
       ...{ ...place, method: 'GET', role: 'read' },
-      summary: "Shows each node's connection count and how many connections a rebalance would move.",
+      summary: "Show each node's connection count and how many connections a rebalance would move.",
       query: PARAMETERS,
       answer: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
     },
     {
       ...{ ...place, method: 'POST', role: 'operate' },
-      summary: 'Starts moving clients from nodes with too many connections to the other nodes.',
+      summary: 'Start moving clients from nodes with too many connections to the other nodes.',
       body: { type: 'object', properties: PARAMETERS },
       answer: ({ body }) => rebalance.begin(parseParameters(body)),
     },
     {
-      ...{ ...place, method: 'DELETE', role: 'operate', summary: 'Cancels a running rebalance.' },
+      ...{ ...place, method: 'DELETE', role: 'operate', summary: 'Cancel a running rebalance.' },
       answer: () => rebalance.cancel(),
     },
   ]

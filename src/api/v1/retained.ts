@@ -25,14 +25,14 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
   return [
     {
       ...{ ...all, method: 'GET', role: 'read' },
-      summary: 'Lists retained messages in topic order. Payloads require the role `publish`.',
+      summary: 'List retained messages in topic order. Payloads require the role `publish`.',
       query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
       result: { type: 'object', properties: { messages: { type: 'array', items: RETAINED_MESSAGE }, next: NEXT } },
       answer: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
     },
     {
       ...{ ...all, method: 'DELETE' },
-      summary: 'Deletes one page of the retained messages that match a filter.',
+      summary: 'Delete one page of the retained messages that match a filter.',
       query: { ...PAGE, filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
       result: { type: 'object', properties: { cleared: CLEARED, next: NEXT } },
@@ -46,7 +46,7 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
     },
     {
       ...{ ...place, method: 'POST', path: '/tenants/:tenant/retained/expire' },
-      summary: 'Deletes all retained messages older than the given age.',
+      summary: 'Delete all retained messages older than the given age.',
       body: {
         type: 'object',
         required: ['olderThanSeconds'],
@@ -58,19 +58,19 @@ export function retainedRoutes(retained: Retained, bodyBytesMax: number): ApiRou
         retained.expire(tenantOf(request), (request.body as { olderThanSeconds: number }).olderThanSeconds),
     },
     {
-      ...{ ...one, method: 'GET', summary: 'Shows the retained message of a topic.', result: RETAINED_MESSAGE },
+      ...{ ...one, method: 'GET', summary: 'Show the retained message of a topic.', result: RETAINED_MESSAGE },
       ...{ query: TOPIC, needs: ['topic'] },
       answer: (request) => retained.get(tenantOf(request), topicOf(request)),
     },
     {
       ...{ ...one, method: 'PUT', bodyBytesMax },
-      summary: 'Sets a retained message without delivering it to current subscribers. An empty payload deletes it.',
+      summary: 'Set a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
       result: { type: 'object', properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } } },
       answer: (request) => retained.set(tenantOf(request), request.body as GivenMessage),
     },
     {
-      ...{ ...one, method: 'DELETE', summary: 'Deletes the retained message of a topic.' },
+      ...{ ...one, method: 'DELETE', summary: 'Delete the retained message of a topic.' },
       ...{ query: TOPIC, needs: ['topic'] },
       result: { type: 'object', properties: { cleared: CLEARED } },
       answer: (request) => retained.clear(tenantOf(request), topicOf(request)),

@@ -76,7 +76,7 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
   return [
     {
       ...{ method: 'GET', path, role: 'read', tag, query: LIST_QUERY, result: SESSIONS },
-      summary: "Lists a tenant's online and offline sessions, ordered by client id.",
+      summary: "List a tenant's online and offline sessions, ordered by client id.",
       answer: ({ params, query }) => {
         const { prefix = '', node = null } = query
         const state = (query.state ?? null) as SessionQuery['state']
@@ -87,19 +87,19 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
     },
     {
       ...{ method: 'POST', path: `${path}/expire`, role: 'operate', tag, body: EXPIRE, result: EXPIRED },
-      summary: 'Deletes persistent sessions that have been offline for a given time. Repeat until `next` is null.',
+      summary: 'Delete persistent sessions that have been offline for a given time. Repeat until `next` is null.',
       answer: ({ params, body }) => {
         const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
         return sessions.expire(tenantOf(params), { idleSeconds, after })
       },
     },
     {
-      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Shows one session.' },
+      ...{ method: 'GET', path: one, role: 'read', tag, result: SESSION, summary: 'Show one session.' },
       answer: ({ params }) => sessions.one(tenantOf(params), params.client!),
     },
     {
       ...{ method: 'DELETE', path: one, role: 'operate', tag, query: END_QUERY, result: ENDED },
-      summary: 'Disconnects a client. With `remove=true`, also deletes its persistent session.',
+      summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
       answer: ({ params, query }) => {
         const remove = query.remove === 'true'
         return sessions.end(tenantOf(params), params.client!, { remove, elsewhere: parseRedirect(query) })
@@ -107,18 +107,18 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
     },
     {
       ...{ method: 'GET', path: filters, role: 'read', tag, query: PAGE, result: SUBSCRIPTIONS },
-      summary: 'Lists the subscriptions of a client.',
+      summary: 'List the subscriptions of a client.',
       answer: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
     },
     {
       ...{ method: 'POST', path: filters, role: 'operate', tag, body: SUBSCRIBE_BODY, result: SUBSCRIPTION },
-      summary: 'Adds a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
+      summary: 'Add a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
       answer: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
     },
     {
       ...{ method: 'DELETE', path: filters, role: 'operate', tag, result: UNSUBSCRIBED },
       ...{ query: { filter: { type: 'string' } }, needs: ['filter'] },
-      summary: 'Removes a subscription from a session.',
+      summary: 'Remove a subscription from a session.',
       answer: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
     },
   ]
@@ -127,7 +127,7 @@ export function clientRoutes(sessions: Sessions, subscriptions: SessionSubscript
 export function tenantsRoute(tenants: TenantLister): ApiRoute {
   return {
     ...{ method: 'GET', path: '/tenants', role: 'read', tag: 'sessions', query: PAGE, result: TENANTS },
-    summary: 'Lists the tenants that have clients, persistent sessions, retained messages or their own settings.',
+    summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
     answer: ({ query }) => tenants.list(pageOf(query)),
   }
 }

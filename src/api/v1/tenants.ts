@@ -81,35 +81,35 @@ export function settingsRoutes(admin: SettingsDesk): ApiRoute[] {
       ...{
         ...read,
         path: OWN,
-        summary: "Lists a tenant's effective settings, each with its source and allowed values.",
+        summary: "List a tenant's effective settings, each with its source and allowed values.",
       },
       answer: ({ params }) => admin.list(tenantIn(params)),
     },
     {
-      ...{ ...change, path: OWN, summary: "Changes some of a tenant's settings atomically, for the whole cluster." },
+      ...{ ...change, path: OWN, summary: "Change some of a tenant's settings atomically, for the whole cluster." },
       answer: (request) => admin.change(tenantIn(request.params), changeIn(request)),
     },
     {
       ...{
         ...remove,
         path: `${OWN}/:name`,
-        summary: "Unsets one of a tenant's settings, so that the inherited value applies.",
+        summary: "Unset one of a tenant's settings, so that the inherited value applies.",
       },
       answer: (request) => admin.change(tenantIn(request.params), removalIn(request)),
     },
     {
-      ...{ ...read, path: COMMON, summary: 'Lists the default settings for all tenants.' },
+      ...{ ...read, path: COMMON, summary: 'List the default settings for all tenants.' },
       answer: () => admin.list(null),
     },
     {
-      ...{ ...change, path: COMMON, summary: 'Changes some of the default settings atomically.' },
+      ...{ ...change, path: COMMON, summary: 'Change some of the default settings atomically.' },
       answer: (request) => admin.change(null, changeIn(request)),
     },
     {
       ...{
         ...remove,
         path: `${COMMON}/:name`,
-        summary: 'Unsets one default setting, so that the configured or built-in value applies.',
+        summary: 'Unset one default setting, so that the configured or built-in value applies.',
       },
       answer: (request) => admin.change(null, removalIn(request)),
     },
@@ -119,7 +119,7 @@ export function settingsRoutes(admin: SettingsDesk): ApiRoute[] {
 export function quotaRoute(admin: QuotaDesk): ApiRoute {
   return {
     ...{ method: 'GET', path: '/tenants/:tenant/quotas', role: 'read', tag: 'settings', result: QUOTAS },
-    summary: "Shows a tenant's cluster-wide usage and limit for each quota.",
+    summary: "Show a tenant's cluster-wide usage and limit for each quota.",
     answer: ({ params }) => admin.list(tenantIn(params)),
   }
 }

@@ -40,13 +40,13 @@ export function trafficRoutes(admin: TrafficDesk): ApiRoute[] {
   return [
     {
       ...{ method: 'GET', path: '/traffic', role: 'read', tag: 'traffic' },
-      summary: 'Lists the traffic rules. A tenant that matches no rule may use any node.',
+      summary: 'List the traffic rules. A tenant that matches no rule may use any node.',
       result: { type: 'object', properties: { rules: { type: 'array', items: RULE } } },
       answer: () => admin.list(),
     },
     {
       ...{ ...one, method: 'PUT', result: RULE },
-      summary: 'Directs tenants whose name starts with the prefix to the nodes with a given tag.',
+      summary: 'Direct tenants whose name starts with the prefix to the nodes with a given tag.',
       body: { type: 'object', required: ['tag'], properties: { tag: TAG, otherwise: OTHERWISE } },
       answer: ({ params, body, caller }) => {
         const { tag, otherwise = 'any' } = body as Pick<TrafficRule, 'tag'> & Partial<TrafficRule>
@@ -54,7 +54,7 @@ export function trafficRoutes(admin: TrafficDesk): ApiRoute[] {
       },
     },
     {
-      ...{ ...one, method: 'DELETE', summary: 'Deletes the traffic rule for a prefix.' },
+      ...{ ...one, method: 'DELETE', summary: 'Delete the traffic rule for a prefix.' },
       answer: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]
