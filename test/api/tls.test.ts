@@ -83,5 +83,5 @@ test('the CLI recognizes a node by its certificate, regardless of the issuer', a
   expect(await ask(cert)).toBe(0)
   expect(printed).toHaveBeenCalledWith(expect.stringContaining('1 alive'))
   expect(await ask(other.cert)).toBe(1)
-  expect(told).toHaveBeenCalledWith(expect.stringContaining('Cannot ask process'))
+  expect(told).toHaveBeenCalledWith(expect.stringContaining('Cannot list the members: request to process'))
 })

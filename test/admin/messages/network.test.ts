@@ -103,7 +103,7 @@ test('a client reports a session takeover, and its will is published', async () 
   await publishTo('first', 'hello')
   expect(await run(['sub', '--url', url, '-t', 'will/1', '--id', 'twin', '-C', '1', '-v'])).toBe(0)
   expect(await first).toBe(1)
-  expect(error()).toMatch(/^flockmq: The broker ended the connection: session taken over \(0x8e\)/)
+  expect(error()).toMatch(/^flockmq: Disconnected by the broker: session taken over \(0x8e\)/)
   expect(out()).toBe('hello\nwill/1 gone\n')
 })
 
@@ -114,9 +114,9 @@ test('a rejection by the broker is printed as one line', async () => {
   expect(await pub('-t', 'denied/a', '-u', 'limited', '-q', '1')).toBe(1)
   expect(await run(['sub', '--url', url, '-t', 'denied/a', '-u', 'limited'])).toBe(1)
   expect(error().split('\n')).toEqual([
-    expect.stringMatching(/^flockmq: The broker refuses the connection: bad user name or password \(0x86\)/),
-    'flockmq: The broker did not take every message for "denied/a": not authorized (0x87)',
-    'flockmq: The broker refuses the subscription to "denied/a": not authorized (0x87)',
+    expect.stringMatching(/^flockmq: The broker refused the connection: bad user name or password \(0x86\)/),
+    'flockmq: The broker rejected messages for "denied/a": not authorized (0x87)',
+    'flockmq: The broker rejected the subscription to "denied/a": not authorized (0x87)',
     '',
   ])
 })

@@ -120,10 +120,10 @@ test('formats the tables of balancers and rules', async () => {
     { balancer: 'drain', range: 'dist-1', node: 'n1', id: 'A', action: 'transfer', reason: 'n1 pauses' } as const,
   ]
   const shown = formatBalancers({ ...list, plan })
-  expect(shown).toMatch(/^BALANCER +STATE +SOURCE +WOULD DO\ndrain +on +default +1\n/)
+  expect(shown).toMatch(/^BALANCER +STATE +SOURCE +PLANNED\ndrain +on +default +1\n/)
   expect(shown).toMatch(/^zones +off +set +-$/m)
   expect(shown).toMatch(/^dist-1 +drain +transfer +n1 +n1 pauses$/m)
-  expect(formatBalancers(list)).toMatch(/They would do nothing now\.\n$/)
+  expect(formatBalancers(list)).toMatch(/No actions are planned\.\n$/)
   expect(formatRules(list.rules)).toMatch(/^enabled\.zones +false +set +true$/m)
   expect(formatRules(list.rules)).toMatch(/^services\.retain\.learnersOn +- +default +-$/m)
 })

@@ -130,8 +130,8 @@ test('formats the range table and the explanation of one range', () => {
   }
   const nodes = [node('A', null), node('B', null), node('C', 'too late')]
   expect(formatRanges({ nodes, ranges: [range] })).toBe(
-    `1 ranges on 3 nodes, * leads
-node nC did not answer: too late
+    `1 ranges on 3 nodes, * marks the leader
+node nC did not respond: too late
 RANGE   NODE  KIND     ROLE      TERM  EPOCH  COMMIT  APPLIED  LAG      LOG     SIZE  WRITES/S  QUERIES/S  NOTE
 dist-1  nA*   voter    leader       3  1/4        19       18    0  2.9 KiB  2.0 KiB        12          3  ok
 dist-1  nB    voter    follower     3  1/4        19       18    7  2.9 KiB        -         -          -  ok
@@ -139,7 +139,7 @@ dist-1  nC    learner  -            3  1/4         -        -    -        -     
 `,
   )
   expect(formatExplained({ range: { ...range, start: '61', end: null }, nodes: [], sentences: ['It waits'] })).toBe(
-    'range dist-1 of dist: keys from 61\n  term 3, epoch 1/4, nA leads\n  It waits\n',
+    'range dist-1 of dist: keys from 61\n  term 3, epoch 1/4, leader nA\n  It waits\n',
   )
 })
 

@@ -128,11 +128,11 @@ test('a node that is not ready, dead or unresponsive is excluded and reported', 
   ])
   expect(nodes.flatMap(({ orders }) => orders)).toEqual([])
   expect(formatRebalance({ nodes: shown, spreadPercent: 20, perSecond: 50 })).toBe(`\
-NODE  CONNECTIONS  TOO MANY  MOVING  NOTE
-n0            100         -       -
-n1              -         -       -  it is dead
-n2              0         -       -  it is not ready: it is starting
-n3              -         -       -  No answer came
+NODE  CONNECTIONS  EXCESS  MOVING  NOTE
+n0            100       -       -
+n1              -       -       -  it is dead
+n2              0       -       -  it is not ready: it is starting
+n3              -       -       -  No answer came
 
 No node is more than 20 % above the mean.
 `)

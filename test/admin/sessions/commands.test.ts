@@ -52,12 +52,14 @@ test('sessions: listed, shown, kicked, ended', async () => {
   const list = await json('sessions', '--prefix', 'meter')
   expect(list).toMatchObject({ sessions: [{ client: 'meter-1' }, { client: 'meter-2' }], next: null, silent: [] })
   const page = await flockmq('sessions', '--online', '--limit', '1', '--after', 'meter-1')
-  expect(page).toMatch(/^CLIENT .*\nmeter-2 +online +\d+s +n1 .*\nThere are more: --after "meter-2", or .*\n$/)
-  expect(await flockmq('sessions', '--online', '--offline')).toBe('2 flockmq: Give --online or --offline, not both\n')
+  expect(page).toMatch(
+    /^tenant default \(select another with --tenant\)\nCLIENT .*\nmeter-2 +online +\d+s +n1 .*\nMore sessions exist: use --after "meter-2" or .*\n$/,
+  )
+  expect(await flockmq('sessions', '--online', '--offline')).toBe('2 flockmq: Use --online or --offline, not both\n')
 
   const shown = await flockmq('sessions', 'show', 'meter-1')
-  expect(shown).toMatch(/^client +meter-1\nstate +online since \d+s, at n1\n/)
-  expect(shown).toMatch(/\nsession +stored, ends 10m0s after the connection\n/)
+  expect(shown).toMatch(/^client +meter-1\nstate +online for \d+s, on n1\n/)
+  expect(shown).toMatch(/\nsession +persistent, expires 10m0s after disconnect\n/)
   expect(shown).toMatch(/\na\/# +1 +- +-\n$/)
 
   const gone = new Promise((resolve) => client.once('disconnect', resolve))
@@ -83,12 +85,12 @@ test("a command's timeout is longer than the node's wait for a leaderless range"
 
 test('subs: added, listed, removed', async () => {
   await connect('reader')
-  expect(await flockmq('subs', 'reader')).toBe('It has subscribed to nothing.\n')
+  expect(await flockmq('subs', 'reader')).toBe('No subscriptions.\n')
   expect(await flockmq('subs', 'add', 'reader', 'news/+', '--qos', '1', '--no-retained')).toBe(
     'reader is subscribed to news/+ with QoS 1\n',
   )
   expect(await json('subs', 'reader')).toMatchObject({ subscriptions: [{ filter: 'news/+', qos: 1 }] })
-  expect(await flockmq('subs', 'remove', 'reader', 'news/+')).toBe('reader is not subscribed to news/+ any more\n')
+  expect(await flockmq('subs', 'remove', 'reader', 'news/+')).toBe('reader is unsubscribed from news/+\n')
   expect(await flockmq('subs', 'remove', 'reader', 'news/+')).toMatch(/^1 flockmq: .* has not subscribed to "news\/\+"/)
   expect(await flockmq('subs', 'nobody')).toMatch(/^1 flockmq: There is no session/)
 })
@@ -103,7 +105,7 @@ test('explain: shows the receivers of a topic and their queues', async () => {
   // Range leaders are gossiped about once a second.
   const explained = () => flockmq('explain', 'e/1')
   await expect.poll(explained, { timeout: 10_000 }).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/)
-  expect((await explained()).split('\n')[1]).toMatch(/^e\/\+ +live +n1 /)
+  expect((await explained()).split('\n')[2]).toMatch(/^e\/\+ +live +n1 /)
   expect(await flockmq('explain', 'e/+')).toMatch(/^1 flockmq: /)
 })
 
@@ -120,7 +122,7 @@ test('trace: started, listed, read, stopped', async () => {
   expect(await flockmq('traces', 'end', id)).toBe('')
   expect(await flockmq('traces', 'read', id)).toMatch(/^1 flockmq: There is no trace/)
   expect(await flockmq('traces')).toBe('There are no traces.\n')
-  expect(await flockmq('trace')).toBe('2 flockmq: Say whom: CLIENT, --topic or --address\n')
+  expect(await flockmq('trace')).toBe('2 flockmq: Nothing to trace: give CLIENT, --topic or --address\n')
   // The trace expires and is deleted.
   expect(await flockmq('trace', '--topic', 'nothing', '--seconds', '1')).toBe('')
   expect(await json('traces')).toMatchObject({ traces: [] })
@@ -140,7 +142,7 @@ test('top, tenants, members, services: show the busiest clients and the serving 
   clearInterval(publishing)
   expect(shown).toMatch(/^TENANT .*\ndefault .*\n\nBUSY CLIENT .*\nbusy +default +n1 +[\d.]+ KiB\/s /)
   expect(await flockmq('members', 'show', 'n1')).toMatch(
-    /^n1 \([\w-]+\) is alive since .*\n.*, with tags big\n {2}serves +\d+ conn/,
+    /^n1 \([\w-]+\) has been alive for .*\n.*; tags big\n {2}serves +\d+ conn/,
   )
   expect(await flockmq('members', 'show', 'n9')).toMatch(/^1 flockmq: There is no node "n9"/)
   expect(await flockmq('tenants')).toMatch(
@@ -153,7 +155,9 @@ test('top, tenants, members, services: show the busiest clients and the serving 
 test('traffic: rules are set, listed and removed', async () => {
   const none = 'There are no rules: any node serves any tenant.\n'
   expect(await flockmq('traffic')).toBe(none)
-  expect(await flockmq('traffic', 'set', 'acme', '--tag', 'gold')).toMatch(/\nacme +gold +any +none takes clients\n$/)
+  expect(await flockmq('traffic', 'set', 'acme', '--tag', 'gold')).toMatch(
+    /\nacme +gold +any +no node accepts clients\n$/,
+  )
   expect(await json('traffic', 'set', '*', '--tag', 'gold', '--otherwise', 'any')).toMatchObject({
     prefix: '*',
     nodes: [],

@@ -72,15 +72,15 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
   expect(explanation).toMatchObject({ topic: 'a/b', node: 'n1', complete: true, more: 0, silent: [] })
   expect(formatExplanation(explanation)).toBe(
     [
-      'FILTER  GOES TO                           WHERE           QUEUED    BYTES  RANGE    LEADER',
-      'a/+     (reader over HTTP), b and 1 more  n2                   -        -  -        -',
-      '#       (reader over HTTP), b and 1 more  n2                   -        -  -        -',
-      'a/b     here                              n1                   3  2.0 KiB  inbox-1  n1',
-      'a/#     zoe                               offline              3  2.0 KiB  inbox-2  n2',
-      'a/b     zoe                               offline              3  2.0 KiB  inbox-2  n2',
-      'a/b     x1                                offline              -        -  inbox-2  n2',
-      'a/b     one of group g                    n1 (2), stored       7     70 B  inbox-1  n1',
-      'a/b     plugin kafka: r                   -                    -        -  -        -',
+      'FILTER  RECEIVER                         WHERE           QUEUED    BYTES  RANGE    LEADER',
+      'a/+     (HTTP subscriber), b and 1 more  n2                   -        -  -        -',
+      '#       (HTTP subscriber), b and 1 more  n2                   -        -  -        -',
+      'a/b     here                             n1                   3  2.0 KiB  inbox-1  n1',
+      'a/#     zoe                              offline              3  2.0 KiB  inbox-2  n2',
+      'a/b     zoe                              offline              3  2.0 KiB  inbox-2  n2',
+      'a/b     x1                               offline              -        -  inbox-2  n2',
+      'a/b     shared group g                   n1 (2), stored       7     70 B  inbox-1  n1',
+      'a/b     plugin kafka: r                  -                    -        -  -        -',
       '',
     ].join('\n'),
   )
@@ -114,7 +114,9 @@ test('incomplete results are flagged', async () => {
   expect(explanation).toMatchObject({ complete: false, more: 30, silent: [{ node: 'n2' }] })
   expect(explanation.receivers[0]).toEqual({ kind: 'clients', filter: 'a/0', node: 'n2', total: null, clients: [] })
   const text = formatExplanation(explanation)
-  expect(text).toContain('\n30 more are not shown.\nNode n1 has no match lease now')
-  expect(text).toContain('node n2 did not answer: it is away\n')
-  expect(formatExplanation(await world({}).explains[0]!.topic(acme, 'a\x1b[2J'))).toBe('Nobody gets a\\u{1b}[2J.\n')
+  expect(text).toContain('\n30 more are not shown.\nNode n1 has no match lease: ')
+  expect(text).toContain('node n2 did not respond: it is away\n')
+  expect(formatExplanation(await world({}).explains[0]!.topic(acme, 'a\x1b[2J'))).toBe(
+    'No subscription matches a\\u{1b}[2J.\n',
+  )
 })

@@ -89,5 +89,5 @@ test('merges the busiest clients of all nodes and sums tenants', async () => {
   )
   expect((await tops[0]!.look(null, 1)).clients).toMatchObject([{ client: 'c1', node: 'n2' }])
   nodes[1]!.up = false
-  expect(formatTop(await tops[0]!.look(null, 5))).toMatch(/\nnode n2 did not answer: it is away\n$/)
+  expect(formatTop(await tops[0]!.look(null, 5))).toMatch(/\nnode n2 did not respond: it is away\n$/)
 })

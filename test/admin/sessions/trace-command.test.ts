@@ -13,5 +13,5 @@ test('an unresponsive node is reported once, separately from the events', async 
   ]
   await readTrace('id', { tenant: 'acme' }, async () => pages.shift()!)
   for (const spy of spies) spy.mockRestore()
-  expect(said.join('')).toBe('node n2 did not answer: it is dead\n')
+  expect(said.join('')).toBe('node n2 did not respond: it is dead\n')
 })

@@ -47,7 +47,7 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
       'sessionMemoryBytes  2KiB  none',
       'retainTopics        7     2000000  0 %',
       'retainBytes         70    1GiB     0 %',
-      'Without n3: it is dead\n',
+      'Usage on n3 is not included: it is dead\n',
     ].join('\n'),
   )
   // If the retain ranges have no quorum, the other quotas are still reported.
@@ -55,7 +55,7 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
   const { quotas } = await desk.list(acme)
   expect(quotas.find(({ name }) => name === 'connections')).toMatchObject({ used: 41 })
   const retained = quotas.filter(({ name }) => name === 'retainTopics')
-  expect(formatQuotas({ ...list, quotas: retained, silent: [] })).toMatch(/retainTopics +not known +2000000 +-\n/)
+  expect(formatQuotas({ ...list, quotas: retained, silent: [] })).toMatch(/retainTopics +unknown +2000000 +-\n/)
 })
 
 test('large usage reports are split, and malformed ones are ignored', () => {

@@ -99,7 +99,7 @@ test('rules are listed with their matching nodes', async () => {
   await desk.set({ prefix: '*', tag: 'zone=us', otherwise: 'none' }, 'me')
   expect(formatTraffic(desk.list())).toBe(
     `TENANTS  TAG      OTHERWISE  NODES
-*        zone=us  none       none takes clients
+*        zone=us  none       no node accepts clients
 acme     gold     any        n2 (n2:1883), n3 (without mqtt.rebalance.reference)
 `,
   )
