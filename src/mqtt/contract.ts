@@ -2,7 +2,7 @@ import type { FlappingOptions } from '../auth/index.ts'
 import type { FrontEnd } from './connection/context.ts'
 import type { ListenerOptions } from './listener/index.ts'
 
-/** What the front end stands on, given by the composition root. */
+/** The services that the MQTT server depends on, supplied by the composition root. */
 export type MqttParts = Pick<
   FrontEnd,
   | 'router'
@@ -23,35 +23,41 @@ export type MqttParts = Pick<
   | 'log'
   | 'node'
 > & {
-  /** Runs a callback after what runs now: a turn of the loop. Default setImmediate. */
+  /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void
-  /** Of this run of the process, in names that are never given twice. Default: random. */
+  /**
+   * Identifies this process run. It prefixes connection ids, so that they stay unique across restarts. Default: random.
+   */
   run?: string
 }
 
 export interface MqttOptions {
   listeners: readonly ListenerOptions[]
-  /** Largest packet before the tenant's own limit is known. */
+  /** Maximum packet size that applies until the client's tenant, and so its own limit, is known. */
   packetBytesMax: number
   connectTimeoutMs: number
   connectionsMax: number
   connectionRatePerSecond: number
   handshakesMax: number
-  /** Processes for TLS clients that come in a rush, and the path of their program. Default: none. */
+  /**
+   * Child processes that take over TLS clients during a connection burst, and the path of their program. Default: none.
+   */
   tlsProcesses?: { program: string; processesMax: number }
-  /** Bytes that may wait for one client. */
+  /** Maximum bytes of unsent output per client. */
   outputBytesPerConnectionMax: number
-  /** Resident bytes of the process, with its TLS processes, above which no new connection is taken. */
+  /** Resident memory of this process and its TLS processes above which new connections are refused. */
   processBytesMax: number
-  /** Bytes in V8's old generation above which no new connection is taken. Absent: no limit. */
+  /** Size of V8's old generation above which new connections are refused. Default: no limit. */
   heapBytesMax?: number
-  /** Bytes held for all clients together above which those that hold most are closed. */
+  /**
+   * Maximum bytes buffered for all clients together. Above it, the clients with the largest buffers are disconnected.
+   */
   heldBytesMax: number
   flapping: FlappingOptions
-  /** Milliseconds of parsing in one turn of the event loop. */
+  /** Maximum time spent parsing packets in one event loop turn. */
   turnMsMax: number
-  /** Unanswered publishes of QoS 1 and 2 of a 3.x client before it is read no further. */
+  /** Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads from it pause. */
   inFlight3Max: number
-  /** Payload bytes of a client's unanswered publishes of QoS 1 and 2 before it is read no further. */
+  /** Maximum payload bytes of a client's unacknowledged QoS 1 and 2 publishes. At the limit, reads from it pause. */
   inFlightBytesMax: number
 }

@@ -14,7 +14,7 @@ export class MemoryGuard {
   readonly #heapBytesMax: number
   readonly #clock: Pick<Clock, 'monotonic'>
   #collectAtMs = 0
-  /** As of the last {@link check}. */
+  /** Whether the heap was over its limit at the last {@link check}. */
   heapFull = false
 
   constructor(heapBytesMax: number, clock: Pick<Clock, 'monotonic'>) {

@@ -33,42 +33,42 @@ import { MemoryGuard } from './memory-guard.ts'
 import { renewedSettings } from './session/negotiate.ts'
 import { Withdrawals } from './subscriptions/acl-revocation.ts'
 
-/** How often deadlines (keep-alive, CONNECT) are looked at. */
+/** Interval between checks of the keep-alive and CONNECT deadlines. */
 const TICK_MS = 250
-/** Ticks between two looks at routes that could not be taken back. */
-const OWED_TICKS = 20
-/** Connections that hold less are not worth closing. */
+/** Ticks between retries of route removals that failed. */
+const ROUTE_RETRY_TICKS = 20
+/** Load shedding skips connections that buffer fewer bytes than this, because closing them frees too little. */
 const SHED_BYTES_MIN = 16_384
-/** How long sessions may take to be given up when the node stops, where it does not say. */
+/** Default time that `stop` waits for sessions to be detached. */
 const STOP_MS_MAX = 10_000
-/** Connections closed at a time when the node stops. */
+/** Number of connections closed concurrently during shutdown. */
 const STOP_SLICE = 500
 
-/** The protocol front end of a node: its listeners and connections. */
+/** The MQTT server of a node. It owns the listeners and all client connections. */
 export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
   readonly #options: MqttOptions
   readonly #front: FrontEnd
   readonly #connections = new Roster<Connection>()
-  /** Sends clients to other nodes. */
+  /** Redirects clients to other nodes, for rebalancing and draining. */
   readonly mover: Mover
-  /** What operators see and do of clients. */
+  /** Lets the admin API inspect and manage connected clients. */
   readonly sessions: OpenSessions
   readonly #withdrawals: Withdrawals
   readonly #admission: Admission
-  /** Null: no listener has TLS, or this thread is to serve all. */
+  /** Null if no listener uses TLS, or if TLS offload is disabled. */
   readonly #offload: Offload | null
   #listeners: Listener[] = []
   #listenerMetrics: ListenerMetrics | null = null
   #endTicks: () => void = () => {}
   #stopping = false
   #stopped = false
-  /** As of the last tick. */
+  /** Bytes buffered for all clients, as of the last tick. */
   #heldBytes = 0
-  /** Of counting what is held. */
+  /** Counts ticks. It tells one round of memory accounting from the next. */
   #round = 0
   readonly #memory: MemoryGuard
-  /** Why no new connection is taken; null if they are. */
+  /** Why new connections are being refused, or null if they are accepted. */
   #overload: string | null = null
   #shed = 0
   #nextConnection = 0
@@ -85,12 +85,12 @@ export class MqttServer implements MetricSource {
     const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
     this.mover = new Mover(this.#connections, parts.clock, (tenant) => parts.balancer.places?.(tenant) === true)
-    this.#front = this.#createFront()
+    this.#front = this.#createContext()
     this.sessions = new OpenSessions(this.#front)
     this.#withdrawals = new Withdrawals(this.#connections, this.#front)
   }
 
-  /** Opens the listeners; until then nobody can connect. */
+  /** Opens the listeners and starts accepting clients. */
   async start(): Promise<readonly Listener[]> {
     const { log } = this.#parts
     const clock = wallClock(this.#parts.clock)
@@ -111,8 +111,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Closes the listeners, tells version 5 clients, and gives every session up before it resolves. After `msMax` it waits no
-   * longer: what other nodes have not answered by then, they find out as this node's leases end.
+   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and detaches every session. Waits at most `msMax`.
+   * Sessions that are not detached by then are detached by their ranges when this node's leases expire.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
@@ -125,7 +125,7 @@ export class MqttServer implements MetricSource {
     })
     for (let i = 0; i < connections.length; i += STOP_SLICE) {
       const slice = connections.slice(i, i + STOP_SLICE)
-      const left = slice.map(({ control }) => control.leave(REASON.SERVER_SHUTTING_DOWN, 'The server is stopping'))
+      const left = slice.map(({ control }) => control.leave(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'))
       await Promise.race([Promise.all(left), overdue])
     }
     if (this.#offload !== null) await Promise.race([this.#offload.stop(), overdue])
@@ -135,14 +135,14 @@ export class MqttServer implements MetricSource {
     this.#endWatch()
   }
 
-  /** Serves a client that came to a listener. */
+  /** Starts serving a connection that a listener has accepted. */
   accept(transport: Transport, info: ConnectionInfo): void {
     if (this.#stopping) return transport.destroy()
     const connection = new Connection(this.#front, transport, info)
     connection.control.onGone = this.#connections.add(connection)
   }
 
-  /** Connections of the process, until their sessions are given up. */
+  /** Number of connections, including closed ones whose session is still being detached. */
   get connections(): number {
     return this.#connections.size
   }
@@ -151,10 +151,18 @@ export class MqttServer implements MetricSource {
     this.#front.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#offload?.collect(sink)
-    const help = 'Bytes held for clients: input not handled yet, output not sent yet'
+    const help = 'Bytes buffered for clients: unprocessed input and unsent output'
     sink.gauge('flockmq_mqtt_held_bytes', help, this.#heldBytes)
-    sink.counter('flockmq_mqtt_shed_total', 'Connections closed because the process held too much', this.#shed)
-    sink.counter('flockmq_mqtt_moved_total', 'Connections sent to other nodes to even them out', this.mover.movedTotal)
+    sink.counter(
+      'flockmq_mqtt_shed_total',
+      'Connections closed because client buffers exceeded the memory budget',
+      this.#shed,
+    )
+    sink.counter(
+      'flockmq_mqtt_moved_total',
+      'Connections redirected to other nodes for rebalancing or draining',
+      this.mover.movedTotal,
+    )
   }
 
   #tick(): void {
@@ -162,15 +170,15 @@ export class MqttServer implements MetricSource {
     const nextMs = clock.monotonic() + TICK_MS
     if (this.#changed.size > 0) this.#renewSettings()
     this.#withdrawals.look()
-    if (++this.#round % OWED_TICKS === 0) this.#parts.table.settleOwed()
+    if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.settleOwed()
     new Sweep(this.#connections, this.#front, this.#round).run((heldBytes) => {
       if (this.#stopped) return
-      this.#swept(heldBytes)
+      this.#onSweepDone(heldBytes)
       this.#endTicks = clock.after(Math.max(0, nextMs - clock.monotonic()), () => this.#tick())
     })
   }
 
-  #swept(heldBytes: number): void {
+  #onSweepDone(heldBytes: number): void {
     this.#parts.traffic.endTick()
     this.#heldBytes = heldBytes
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
@@ -183,7 +191,10 @@ export class MqttServer implements MetricSource {
     this.#shedLoad(heldBytes, budget)
   }
 
-  /** Clients that connected under the same settings mostly share what holds for them now. */
+  /**
+   * Applies changed tenant settings to open connections. Consecutive connections with the same old settings share one
+   * new settings object.
+   */
   #renewSettings(): void {
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()
     for (const connection of this.#connections) {
@@ -197,7 +208,7 @@ export class MqttServer implements MetricSource {
     this.#changed.clear()
   }
 
-  /** Closes those that hold most, until four fifths of the budget are left. */
+  /** Closes the connections with the largest buffers until the total is down to 80 % of the budget. */
   #shedLoad(heldBytes: number, budget: number): void {
     const heavy = [...this.#connections].filter(
       ({ heldBytes: held, session }) => held >= SHED_BYTES_MIN && session.state !== 'closed',
@@ -211,27 +222,35 @@ export class MqttServer implements MetricSource {
       connection.control.end({
         type: 'end',
         reasonCode: REASON.QUOTA_EXCEEDED,
-        reason: 'The server holds too much for slow clients',
+        reason: 'The server is low on memory and is disconnecting slow clients',
       })
     }
   }
 
-  #refuses(registry: Registry<Control>, flapping: FlapGuard, tenant: TenantId, clientId: string): AttachRefusal | null {
+  #checkAdmission(
+    registry: Registry<Control>,
+    flapping: FlapGuard,
+    tenant: TenantId,
+    clientId: string,
+  ): AttachRefusal | null {
     const elsewhere = this.mover.refusal()
     if (elsewhere !== null) return elsewhere
     if (flapping.bannedUntilMs(tenant, clientId, this.#parts.clock.monotonic()) > 0) {
-      return { reasonCode: REASON.BANNED, reason: 'The client lost its connection too often' }
+      return {
+        reasonCode: REASON.BANNED,
+        reason: 'The client is temporarily banned for disconnecting too often (flapping)',
+      }
     }
     if (registry.get(tenant, clientId) !== undefined) return null
     if (this.#overload !== null) {
       return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
     }
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
-    if (!connections.fits()) return inUse('The tenant has all the connections it may have')
-    return sessionMemoryBytes.fits() ? null : inUse('The tenant has all the memory it may have for its clients')
+    if (!connections.fits()) return temporaryQuotaRefusal('The tenant has reached its connection quota')
+    return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')
   }
 
-  #createFront(): FrontEnd {
+  #createContext(): FrontEnd {
     const { parts, options } = { parts: this.#parts, options: this.#options }
     const counters = new Counters(parts.traffic)
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
@@ -240,7 +259,7 @@ export class MqttServer implements MetricSource {
     const registry = new Registry<Control>((tenant, count) => {
       const { connections, sessionMemoryBytes } = parts.table.quotas.of(tenant).totals
       connections.setOwn(count)
-      // Nobody is left whom the next tick could ask.
+      // Reset here, because the tick measures memory per connection and this tenant has none left.
       if (count === 0) sessionMemoryBytes.setOwn(0)
     })
     const flapping = new FlapGuard(options.flapping)
@@ -263,20 +282,23 @@ export class MqttServer implements MetricSource {
       },
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
-      refuses: (tenant, clientId) => this.#refuses(registry, flapping, tenant, clientId),
+      refuses: (tenant, clientId) => this.#checkAdmission(registry, flapping, tenant, clientId),
       stopping: () => this.#stopping,
       flapping,
     }
   }
 }
 
-/** Refuses options that would harm: called before anything starts. */
+/** Validates the options before anything starts. Throws if no listener is enabled. */
 export function checkMqttOptions(options: MqttOptions): void {
   if (options.listeners.length > 0) return
   throw new BrokerError('CONFIG_INVALID', 'Cannot start: no MQTT listener is enabled (mqtt.listeners)')
 }
 
-/** Others may leave at any time, and the clients of a node that died count for some seconds where they come again. */
-function inUse(reason: string): AttachRefusal {
+/**
+ * A quota refusal marked as temporary: other clients may disconnect at any time, and the clients of a crashed node stay
+ * counted for a few seconds while they reconnect elsewhere.
+ */
+function temporaryQuotaRefusal(reason: string): AttachRefusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, passes: true }
 }

@@ -2,26 +2,26 @@ import { hashClaim, Rendezvous } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
 export interface HolderOptions {
-  /** A CONNECT waits so long for its owner; then it goes on without the answer. */
+  /** Maximum time that a CONNECT waits for the client id's owner node. After that it is accepted without a response. */
   answerMs: number
-  /** Owners are told a digest of what is claimed there so often. */
+  /** Interval between the digests of its claims that this node sends to each owner. */
   digestMs: number
-  /** Claims looked at in one tick after the members changed. */
+  /** Claims checked per tick after a membership change. */
   sweepSlice: number
 }
 
-/** What is claimed at one owner. */
+/** A summary of this node's claims at one owner node. */
 interface Claims {
   readonly owner: string
   count: number
   hash: number
 }
 
-interface Own<Token> {
+interface LocalClaim<Token> {
   readonly token: Token
   time: number
   at: Claims | null
-  /** Its CONNECT waits. */
+  /** True while its CONNECT waits for the owner's response. */
   asks: boolean
   askedMs: number
   restamps: number
@@ -30,28 +30,31 @@ interface Own<Token> {
 
 export interface HolderOutcome<Token> {
   granted(token: Token): void
-  /** A later CONNECT took the place before this one was answered. */
+  /** A later CONNECT won before this one was granted. */
   refused(token: Token): void
-  /** A later CONNECT took the place: close the connection, then release it. */
+  /** A later CONNECT has taken over. The driver must close the connection and then release its claim. */
   evicted(token: Token): void
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
-/** How often a CONNECT whose clock is behind may take a later time: each one stands for another CONNECT in between. */
+/**
+ * How often a claim may be retried with a later timestamp because this node's clock is behind. Each retry means that
+ * another CONNECT came in between.
+ */
 const RESTAMPS_MAX = 8
 
-/** This node's connections as it claims them at the owners of their client ids. */
+/** The claimant side of the registry: claims each local connection at the node that owns its client id. */
 export class Holder<Token> {
   members = new Rendezvous([])
   readonly #options: HolderOptions
   readonly #emit: Emit
   readonly #outcome: HolderOutcome<Token>
-  readonly #own = new Map<string, Own<Token>>()
-  /** Those whose CONNECT waits. */
-  readonly #asking = new Map<string, Own<Token>>()
+  readonly #own = new Map<string, LocalClaim<Token>>()
+  /** The claims whose CONNECT is waiting for a response. */
+  readonly #awaitingGrant = new Map<string, LocalClaim<Token>>()
   readonly #claims = new Map<string, Claims>()
-  #sweep: Iterator<[string, Own<Token>]> | null = null
+  #sweep: Iterator<[string, LocalClaim<Token>]> | null = null
   #sweepAgain = false
   #digestAtMs = 0
 
@@ -65,27 +68,27 @@ export class Holder<Token> {
     return this.#own.size
   }
 
-  /** True while claims move to other owners. */
+  /** True while claims are being moved to new owners. */
   get sweeping(): boolean {
     return this.#sweep !== null || this.#sweepAgain
   }
 
-  /** Members by their names; the same on every node, sooner or later. */
+  /** Sets the nodes that can own client ids. All nodes eventually use the same list. */
   setMembers(members: readonly string[]): void {
     this.members = new Rendezvous(members)
     for (const owner of this.#claims.keys()) if (!members.includes(owner)) this.#claims.delete(owner)
     this.#sweepAgain = true
-    for (const [key, own] of this.#asking) this.#place(key, own)
+    for (const [key, own] of this.#awaitingGrant) this.#place(key, own)
   }
 
-  /** @param time of the CONNECT: a hybrid timestamp */
+  /** @param time the hybrid timestamp of the CONNECT */
   claim(key: string, token: Token, time: number, nowMs: number): void {
     const earlier = this.#own.get(key)
     if (earlier !== undefined) this.#withdraw(key, earlier)
     const later = earlier === undefined ? time : Math.max(time, earlier.time + 1)
     const own = { token, time: later, at: null, asks: true, askedMs: nowMs, restamps: 0, closing: false }
     this.#own.set(key, own)
-    this.#asking.set(key, own)
+    this.#awaitingGrant.set(key, own)
     this.#place(key, own)
   }
 
@@ -93,7 +96,7 @@ export class Holder<Token> {
     const own = this.#own.get(key)
     if (own === undefined || own.token !== token) return
     this.#own.delete(key)
-    this.#asking.delete(key)
+    this.#awaitingGrant.delete(key)
     this.#withdraw(key, own)
   }
 
@@ -107,14 +110,14 @@ export class Holder<Token> {
     if (!('key' in message)) return
     const own = this.#own.get(message.key)
     if (own === undefined || own.time !== message.time || own.at?.owner !== from) return
-    if (message.type === 'granted') this.#answer(message.key, own, true)
+    if (message.type === 'granted') this.#resolve(message.key, own, true)
     else if (message.type === 'close') this.#close(message.key, own)
     else if (message.type === 'behind') this.#restamp(message.key, own, message.by)
   }
 
   tick(nowMs: number): void {
-    for (const [key, own] of this.#asking) {
-      if (nowMs - own.askedMs >= this.#options.answerMs) this.#answer(key, own, true)
+    for (const [key, own] of this.#awaitingGrant) {
+      if (nowMs - own.askedMs >= this.#options.answerMs) this.#resolve(key, own, true)
     }
     this.#moveSome()
     if (nowMs < this.#digestAtMs) return
@@ -125,31 +128,31 @@ export class Holder<Token> {
     }
   }
 
-  #answer(key: string, own: Own<Token>, granted: boolean): void {
+  #resolve(key: string, own: LocalClaim<Token>, granted: boolean): void {
     if (!own.asks) return
     own.asks = false
-    this.#asking.delete(key)
+    this.#awaitingGrant.delete(key)
     if (granted) this.#outcome.granted(own.token)
     else this.#outcome.refused(own.token)
   }
 
-  #close(key: string, own: Own<Token>): void {
+  #close(key: string, own: LocalClaim<Token>): void {
     if (own.closing) return
     own.closing = true
-    if (own.asks) this.#answer(key, own, false)
+    if (own.asks) this.#resolve(key, own, false)
     else this.#outcome.evicted(own.token)
   }
 
-  #restamp(key: string, own: Own<Token>, by: number): void {
-    // One that went on without an answer stood before nobody: by its time it is the earlier.
+  #restamp(key: string, own: LocalClaim<Token>, by: number): void {
+    // A connection that was accepted after a timeout cannot prove that it came later, so it loses by its timestamp.
     if (!own.asks || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
     this.#place(key, own)
   }
 
-  /** Claims at the owner of the key; where that was done, nothing happens. */
-  #place(key: string, own: Own<Token>): void {
+  /** Sends the claim to the key's current owner, unless it is already there. */
+  #place(key: string, own: LocalClaim<Token>): void {
     const owner = this.members.ownerOf(key)
     const at = owner === null ? null : this.#claimsAt(owner)
     if (own.at === at && at !== null) return
@@ -167,10 +170,10 @@ export class Holder<Token> {
     return claims
   }
 
-  #withdraw(key: string, own: Own<Token>): void {
+  #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // Where the owner left, or was told that all begins anew, nothing is to be taken back.
+    // There is nothing to withdraw if the owner has left or was sent a `reset`.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

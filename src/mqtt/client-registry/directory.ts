@@ -2,66 +2,66 @@ import { hashClaim } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
 export interface OwnerOptions {
-  /** Claims that are kept; beyond, connections are granted without being kept. */
+  /** Maximum stored claims. Beyond it, connections are granted without being recorded. */
   claimsMax: number
-  /** How long a CONNECT waits for the connections that it takes over. */
+  /** Maximum time that a CONNECT waits for the connections it takes over to close. */
   closeMs: number
-  /** A holder that does not close a connection is told again so often. */
+  /** Interval for repeating a `close` message until the claim is withdrawn. */
   againMs: number
-  /** Claims looked at in one tick for those of holders that are gone. */
+  /** Claims scanned per tick when removing those of departed nodes. */
   sweepSlice: number
 }
 
-/** What one life of a holder claims here. */
-interface Holder {
+/** A summary of the claims that one incarnation of a claimant node has made here. */
+interface Claimant {
   readonly node: string
   readonly run: number
   count: number
   hash: number
-  /** Claims that were not kept: then its digest says nothing. */
+  /** Claims that were not stored because of `claimsMax`. While there are any, the node's digests are ignored. */
   unkept: number
-  /** Another life of it is known, it began anew, or it is gone: what it claims does not count. */
+  /** True if the node has restarted, sent a `reset` or left. Its claims are then void. */
   dead: boolean
 }
 
 interface Claim {
-  readonly holder: Holder
+  readonly holder: Claimant
   readonly time: number
-  /** Answered with `granted`, or taken over from another owner: it was here before what comes now. */
+  /** True if the claim was granted, here or by a previous owner, so it precedes any CONNECT that arrives now. */
   settled: boolean
-  /** Its CONNECT waits for others to close. */
+  /** True while its CONNECT waits for other connections to close. */
   waits: boolean
   sinceMs: number
   toldMs: number
-  /** Next one for the same key. */
+  /** The next claim for the same key. */
   next: Claim | null
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * The owner's side of the registry: which connections claim a client id. Of several the latest stands, by the time of its
- * CONNECT and then by its node; the others are told to close until they are gone.
+ * The directory side of the registry: records the claims for the client ids that this node owns. Of several claims the
+ * latest wins, ordered by CONNECT timestamp and then by node id. The others are told to close until they are withdrawn.
  */
 export class Owner {
   claims = 0
   readonly #options: OwnerOptions
   readonly #emit: Emit
-  readonly #holders = new Map<string, Holder>()
+  readonly #claimants = new Map<string, Claimant>()
   readonly #byKey = new Map<string, Claim>()
   /** Keys with more than one claim. */
   readonly #contested = new Set<string>()
   #sweep: Iterator<[string, Claim]> | null = null
-  #deadHolders = false
+  #hasVoidClaims = false
 
   constructor(options: OwnerOptions, emit: Emit) {
     this.#options = options
     this.#emit = emit
   }
 
-  /** False where the message is of an earlier life of its sender. */
+  /** Handles a claimant's message. Returns false if it is from an earlier incarnation of the sender. */
   received(node: string, run: number, message: ClientMessage, nowMs: number): boolean {
-    let holder = this.#holders.get(node)
+    let holder = this.#claimants.get(node)
     if (holder !== undefined && run < holder.run) return false
     if (holder === undefined || run > holder.run) holder = this.#begin(node, run, nowMs)
     switch (message.type) {
@@ -84,34 +84,36 @@ export class Owner {
     return true
   }
 
-  /** A node is gone: its connections count no more. If it is not, it claims them again. */
+  /**
+   * Voids the claims of a node that has left. If the node is in fact alive, it claims them again after its next digest.
+   */
   gone(node: string, nowMs: number): void {
-    const holder = this.#holders.get(node)
+    const holder = this.#claimants.get(node)
     if (holder === undefined) return
-    this.#holders.delete(node)
-    this.#bury(holder, nowMs)
+    this.#claimants.delete(node)
+    this.#voidClaims(holder, nowMs)
   }
 
   tick(nowMs: number): void {
-    for (const key of this.#contested) this.#judge(key, nowMs)
+    for (const key of this.#contested) this.#resolveConflict(key, nowMs)
     this.#clean()
   }
 
-  #begin(node: string, run: number, nowMs: number): Holder {
-    const earlier = this.#holders.get(node)
-    const holder: Holder = { node, run, count: 0, hash: 0, unkept: 0, dead: false }
-    this.#holders.set(node, holder)
-    if (earlier !== undefined) this.#bury(earlier, nowMs)
+  #begin(node: string, run: number, nowMs: number): Claimant {
+    const earlier = this.#claimants.get(node)
+    const holder: Claimant = { node, run, count: 0, hash: 0, unkept: 0, dead: false }
+    this.#claimants.set(node, holder)
+    if (earlier !== undefined) this.#voidClaims(earlier, nowMs)
     return holder
   }
 
-  #bury(holder: Holder, nowMs: number): void {
+  #voidClaims(holder: Claimant, nowMs: number): void {
     holder.dead = true
-    this.#deadHolders = true
-    for (const key of this.#contested) this.#judge(key, nowMs)
+    this.#hasVoidClaims = true
+    for (const key of this.#contested) this.#resolveConflict(key, nowMs)
   }
 
-  #claim(holder: Holder, message: ClientMessage & { type: 'claim' }, nowMs: number): void {
+  #claim(holder: Claimant, message: ClientMessage & { type: 'claim' }, nowMs: number): void {
     const { key, time, fresh } = message
     let claim = this.#find(holder, key, time)
     if (claim === null) {
@@ -133,18 +135,18 @@ export class Owner {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // It stood before this CONNECT came, so this one is the later, whatever the clocks say.
+      // The other claim was granted before this CONNECT arrived, so this one is later, whatever the clocks say.
       claim.toldMs = nowMs
       this.#emit(holder.node, { type: 'behind', key, time, by: latest.time })
       return
     }
     if (fresh && !claim.settled) claim.waits = true
     else if (fresh) this.#emit(holder.node, { type: 'granted', key, time })
-    this.#judge(key, nowMs)
+    this.#resolveConflict(key, nowMs)
   }
 
-  /** Tells all but the latest to close; grants it when they are gone, or do not go in time. */
-  #judge(key: string, nowMs: number): void {
+  /** Sends `close` for all claims but the latest. Grants the latest once they are withdrawn or the wait times out. */
+  #resolveConflict(key: string, nowMs: number): void {
     this.#dropDead(key)
     const latest = this.#latest(key)
     if (latest === null) return
@@ -164,14 +166,14 @@ export class Owner {
     this.#emit(latest.holder.node, { type: 'granted', key, time: latest.time })
   }
 
-  #withdraw(holder: Holder, key: string, time: number, nowMs: number): void {
+  #withdraw(holder: Claimant, key: string, time: number, nowMs: number): void {
     const claim = this.#find(holder, key, time)
     if (claim === null) {
       if (holder.unkept > 0) holder.unkept--
       return
     }
     this.#remove(key, claim)
-    if (this.#contested.has(key)) this.#judge(key, nowMs)
+    if (this.#contested.has(key)) this.#resolveConflict(key, nowMs)
   }
 
   #add(key: string, claim: Claim): void {
@@ -201,7 +203,7 @@ export class Owner {
     before.next = gone.next
   }
 
-  #find(holder: Holder, key: string, time: number): Claim | null {
+  #find(holder: Claimant, key: string, time: number): Claim | null {
     for (let claim = this.#byKey.get(key) ?? null; claim !== null; claim = claim.next) {
       if (claim.holder === holder && claim.time === time) return claim
     }
@@ -223,11 +225,11 @@ export class Owner {
     if (!this.#byKey.has(key)) this.#contested.delete(key)
   }
 
-  /** Claims of those that are gone are found a slice at a time. */
+  /** Removes the claims of departed nodes, one slice per tick. */
   #clean(): void {
     if (this.#sweep === null) {
-      if (!this.#deadHolders) return
-      this.#deadHolders = false
+      if (!this.#hasVoidClaims) return
+      this.#hasVoidClaims = false
       this.#sweep = this.#byKey.entries()
     }
     for (let i = 0; i < this.#options.sweepSlice; i++) {

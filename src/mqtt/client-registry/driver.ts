@@ -6,7 +6,10 @@ import { decodeMessages, encodeMessages } from './message.ts'
 import { Reach } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
-/** Beside heartbeats: a CONNECT must not wait behind deliveries to a slow node, and a break is noticed within 3 s. */
+/**
+ * Uses the Raft link: a CONNECT must not wait behind deliveries to a slow node, and heartbeats detect a broken link
+ * within 3 s.
+ */
 const CLIENTS: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.clients,
@@ -15,64 +18,72 @@ const CLIENTS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** A connection as the registry sees it. */
+/** The part of a connection that the registry needs. */
 export interface ClaimedConnection {
-  /** It has published something that other nodes may get. */
+  /** True once the client has published a message that may be forwarded to other nodes. */
   readonly publishedFar: boolean
-  /** Its claim, from {@link ClusterClients.claim} until the release: only they set it. */
+  /** The connection's claim, from {@link ClusterClients.claim} until it is released. Only the registry sets it. */
   token: Token | null
-  /** Ends it because a later one came for its client id (0x8E). Resolves once its session is given up. */
+  /**
+   * Closes the connection with 0x8E because a later one has the same client id. Resolves once its session is detached.
+   */
   takeOver(): Promise<void>
 }
 
-/** The connections of the whole cluster, as a CONNECT needs them. */
+/** The cluster-wide client registry, as used while handling a CONNECT. */
 export interface ClusterClients {
   /**
-   * Before a CONNECT is answered: true when no other connection of the client id is left, as far as can be told within
-   * some seconds; false where a later CONNECT took the place meanwhile. To be released in both cases.
-   * @param time of the CONNECT: a hybrid timestamp
+   * Claims a client id before CONNACK. Resolves with true when all other connections with that id are closed, or after
+   * a few seconds at most. Resolves with false if a later CONNECT has won. The claim must be released in both cases.
+   * @param time the hybrid timestamp of the CONNECT
    */
   claim(tenant: TenantId, clientId: string, who: ClaimedConnection, time: number): Promise<boolean>
-  /** The connection goes: its claim is over where it is not answered yet, with false. */
+  /**
+   * Releases the claim if it is still waiting, which resolves {@link claim} with false. Called when the client
+   * disconnects early.
+   */
   abandon(who: ClaimedConnection): void
   /**
-   * The connection is gone, and has given its session up. Its claim ends when what it published is with the other nodes, so
-   * that nothing of a later connection overtakes it.
+   * Releases the claim of a closed connection whose session is detached. The claim is withdrawn only after its
+   * publishes have reached the other nodes, so that a later connection cannot overtake them.
    */
   release(who: ClaimedConnection): void
 }
 
 export interface ClientsOptions {
   peers: Peers
-  /** Of this process: each start of the node has a higher one. */
+  /** This node's incarnation, which increases with every start. */
   run: number
   clock: Clock
-  /** Calls back when what this node has sent to others until now is there, or given up. */
+  /** Calls `done` when everything that this node has forwarded so far has arrived or been dropped. */
   whenThere: (done: () => void) => void
   options?: Partial<RegistryOptions>
 }
 
 export interface Token {
   key: string
-  /** Null: it is gone; what it published may be on its way. */
+  /** Null once the connection is closed. Its publishes may still be in flight. */
   who: ClaimedConnection | null
   answer: ((granted: boolean) => void) | null
-  /** An earlier connection's publishes may still be on their way from here. */
+  /** True if publishes of an earlier local connection with this client id may still be in flight. */
   follows: boolean
 }
 
-/** The host of {@link ClientRegistry}: who is alive it is told by {@link setMembers}, this node among them. */
+/**
+ * Drives the {@link ClientRegistry} state machine with RPC and timers. {@link setMembers} supplies the live nodes,
+ * including this one.
+ */
 export class Clients implements ClusterClients, MetricSource {
   evicted = 0
   refused = 0
   malformed = 0
   readonly #options: ClientsOptions
   readonly #machine: ClientRegistry<Token>
-  readonly #reach = new Reach()
+  readonly #reachable = new Reach()
   readonly #unwatch: () => void
-  /** Of connections that are gone, whose publishes are on their way: by their keys. */
+  /** The claims of closed connections whose publishes are still in flight, by key. */
   readonly #leaving = new Map<string, Token>()
-  #flushPlanned = false
+  #flushScheduled = false
   #stopped = false
 
   constructor(options: ClientsOptions) {
@@ -82,15 +93,15 @@ export class Clients implements ClusterClients, MetricSource {
     peers.handleMessages(CLIENTS, { received: (from, bytes) => this.#received(from, bytes) })
     this.#unwatch = peers.watchLinks((node, kind, state) => {
       if (kind !== CLIENTS.kind) return
-      if (state === 'open') this.#reach.opened(node)
-      else if (state === 'waiting' || state === 'refused') this.#reach.broke(node, this.#nowMs())
+      if (state === 'open') this.#reachable.opened(node)
+      else if (state === 'waiting' || state === 'refused') this.#reachable.broke(node, this.#nowMs())
     })
     this.#tick()
   }
 
   setMembers(members: readonly string[]): void {
-    this.#reach.setMembers(members)
-    this.#follow()
+    this.#reachable.setMembers(members)
+    this.#updateMembers()
     this.#perform()
   }
 
@@ -131,12 +142,28 @@ export class Clients implements ClusterClients, MetricSource {
 
   collect(sink: MetricSink): void {
     const { held, owned, stale } = this.#machine
-    sink.gauge('flockmq_clients_held', 'Connections of this node that the cluster knows of', held)
-    sink.gauge('flockmq_clients_owned', 'Connections of any node whose client id falls to this node', owned)
-    sink.counter('flockmq_clients_evicted_total', 'Connections closed for a later one on another node', this.evicted)
-    sink.counter('flockmq_clients_refused_total', 'CONNECTs refused for a later one on another node', this.refused)
-    sink.counter('flockmq_clients_stale_total', 'Messages of earlier runs of other nodes', stale)
-    sink.counter('flockmq_clients_malformed_total', 'Messages of other nodes that could not be read', this.malformed)
+    sink.gauge(
+      'flockmq_clients_held',
+      'Connections on this node that are registered in the cluster-wide client registry',
+      held,
+    )
+    sink.gauge('flockmq_clients_owned', 'Client registry claims, from any node, that this node stores', owned)
+    sink.counter(
+      'flockmq_clients_evicted_total',
+      'Connections closed by a session takeover from another node',
+      this.evicted,
+    )
+    sink.counter(
+      'flockmq_clients_refused_total',
+      'CONNECTs refused because a later CONNECT on another node took over',
+      this.refused,
+    )
+    sink.counter(
+      'flockmq_clients_stale_total',
+      'Client registry messages ignored because they came from an earlier incarnation of the sender',
+      stale,
+    )
+    sink.counter('flockmq_clients_malformed_total', 'Malformed client registry messages received', this.malformed)
   }
 
   #received(from: HostId, bytes: Uint8Array): void {
@@ -151,19 +178,19 @@ export class Clients implements ClusterClients, MetricSource {
 
   #tick(): void {
     if (this.#stopped) return
-    this.#follow()
+    this.#updateMembers()
     this.#machine.tick(this.#nowMs())
     this.#perform()
     this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
-  #follow(): void {
+  #updateMembers(): void {
     const nowMs = this.#nowMs()
-    const members = this.#reach.changed(nowMs)
+    const members = this.#reachable.changed(nowMs)
     if (members !== null) this.#machine.setMembers(members, nowMs)
   }
 
-  /** What is to be sent leaves at the end of the turn, in one message for each node. */
+  /** Applies the state machine's outcomes. Outgoing messages are sent at the end of the turn, in one batch per node. */
   #perform(): void {
     const { granted, refused, evicted } = this.#machine.outcomes()
     for (const token of granted) this.#answer(token, true)
@@ -178,8 +205,8 @@ export class Clients implements ClusterClients, MetricSource {
       const release = () => this.release(who)
       who.takeOver().then(release, release)
     }
-    if (this.#flushPlanned || !this.#machine.hasMessages) return
-    this.#flushPlanned = true
+    if (this.#flushScheduled || !this.#machine.hasMessages) return
+    this.#flushScheduled = true
     this.#options.peers.beforeFrames(() => this.#flush())
   }
 
@@ -194,10 +221,10 @@ export class Clients implements ClusterClients, MetricSource {
   }
 
   #flush(): void {
-    this.#flushPlanned = false
+    this.#flushScheduled = false
     const { peers, run } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
-      // What the link does not take is found out by the next digest.
+      // If the link drops this batch, the next digest repairs the state.
       peers.send(node as HostId, CLIENTS, encodeMessages(run, messages))
     }
   }

@@ -5,14 +5,14 @@ export function hashKey(key: string): number {
   return hash >>> 0
 }
 
-/** Of one claim, for digests: they are xored, so that their order does not matter. */
+/** Hashes one claim. A digest is the XOR of these hashes, so their order does not matter. */
 export function hashClaim(key: string, time: number): number {
   return finish(hashKey(key) ^ finish(time % 0x1_0000_0000) ^ Math.floor(time / 0x1_0000_0000))
 }
 
 /**
- * The member that owns a key: highest random weight. A member that comes or goes moves only the keys that it gains or
- * loses. Source: Thaler and Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
+ * Rendezvous (highest random weight) hashing of keys to members. A member that joins or leaves moves only the keys that
+ * it gains or loses. Source: Thaler and Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
  */
 export class Rendezvous {
   readonly members: readonly string[]
@@ -23,7 +23,7 @@ export class Rendezvous {
     this.#hashes = this.members.map((member) => finish(hashKey(member)))
   }
 
-  /** Null where there is no member. */
+  /** Returns the member that owns a key, or null if there are no members. */
   ownerOf(key: string): string | null {
     const hash = hashKey(key)
     let owner: string | null = null

@@ -1,33 +1,33 @@
 import { ByteFieldReader, ByteFieldWriter } from '../../cluster/binary.ts'
 
 /**
- * What nodes tell each other about connected clients. `key` names a client, `time` its CONNECT; in order between two
- * nodes, and it may be lost: digests find out.
+ * The messages of the client registry. `key` identifies a client and `time` its CONNECT. Messages between two nodes
+ * arrive in order but may be lost, which the digests detect.
  */
 export type ClientMessage =
-  // From the node of a connection (its holder) to the owner of the key.
-  /** `fresh`: the CONNECT waits for the answer. */
+  // From the node of a connection (the claimant) to the owner of the key.
+  /** Registers a connection. `fresh` is true if its CONNECT is waiting for the response. */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
-  /** The connection is gone. */
+  /** The connection has closed. */
   | { type: 'withdraw'; key: string; time: number }
-  /** All that the sender claims at the receiver: how many, and their hashes, xored. */
+  /** The count and the XOR of the hashes of all claims that the sender has at the receiver. */
   | { type: 'digest'; count: number; hash: number }
-  /** The sender claims nothing at the receiver; it begins anew. */
+  /** Voids all of the sender's claims at the receiver. It will send them again. */
   | { type: 'reset' }
-  // From the owner to a holder.
-  /** No other connection is left, or none that could be reached in time. */
+  // From the owner to a claimant.
+  /** All other connections with this key are closed, or did not respond in time. */
   | { type: 'granted'; key: string; time: number }
-  /** A later CONNECT took the place: the connection is to be closed. */
+  /** A later CONNECT has taken over, so the connection must be closed. */
   | { type: 'close'; key: string; time: number }
-  /** A connection with a later time was there before this CONNECT came: a clock is behind. Claim again, after `by`. */
+  /** An earlier connection has a later timestamp, because the clocks differ. Claim again with a time after `by`. */
   | { type: 'behind'; key: string; time: number; by: number }
-  /** The digest is not what the owner knows. */
+  /** The claimant's digest does not match the owner's records. */
   | { type: 'resync' }
 
 const FORMAT = 1
 const TYPES = ['claim', 'withdraw', 'digest', 'reset', 'granted', 'close', 'behind', 'resync'] as const
 
-/** `format u8 | run f64 | (type u8 | fields) ...`, big endian; texts are `length u32 | UTF-8`. */
+/** Encodes `format u8 | run f64 | (type u8 | fields) ...`, big endian. Strings are `length u32 | UTF-8`. */
 export function encodeMessages(run: number, messages: readonly ClientMessage[]): Uint8Array {
   const writer = new ByteFieldWriter()
   writer.uint8(FORMAT)
@@ -48,7 +48,7 @@ export function encodeMessages(run: number, messages: readonly ClientMessage[]):
   return writer.bytes()
 }
 
-/** Null where the bytes make no sense. */
+/** Returns null if the bytes are malformed. */
 export function decodeMessages(bytes: Buffer): { run: number; messages: ClientMessage[] } | null {
   const reader = new ByteFieldReader(bytes)
   if (reader.uint8() !== FORMAT) return null

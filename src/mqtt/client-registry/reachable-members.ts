@@ -1,13 +1,15 @@
-/** A link that was only reset is dialled three times meanwhile: no claims move for that. */
+/**
+ * How long a link must be down before its node is excluded. That allows three redials, so a mere reset moves no claims.
+ */
 const BROKEN_MS = 400
 
 /**
- * The members that this node can talk to. Gossip takes seconds to call a node dead; the link to it breaks at once, and
- * neither a claim nor a `close` gets there from then on. Times are monotonic ms.
+ * Tracks which members this node can reach. Gossip takes seconds to declare a node dead, but its link breaks
+ * immediately, and no claim or `close` can reach it from then on. Times are monotonic milliseconds.
  */
 export class Reach {
   #members: readonly string[] = []
-  #told = ''
+  #lastReported = ''
   readonly #brokeMs = new Map<string, number>()
 
   setMembers(members: readonly string[]): void {
@@ -15,7 +17,7 @@ export class Reach {
     for (const node of this.#brokeMs.keys()) if (!members.includes(node)) this.#brokeMs.delete(node)
   }
 
-  /** The link broke, or another attempt to open it failed. */
+  /** Records that the link broke or that a redial failed. */
   broke(node: string, nowMs: number): void {
     if (this.#members.includes(node) && !this.#brokeMs.has(node)) this.#brokeMs.set(node, nowMs)
   }
@@ -24,11 +26,11 @@ export class Reach {
     this.#brokeMs.delete(node)
   }
 
-  /** Those within reach; null: the same as when last asked. */
+  /** Returns the reachable members, or null if they have not changed since the last call. */
   changed(nowMs: number): readonly string[] | null {
     const reached = this.#members.filter((node) => nowMs - (this.#brokeMs.get(node) ?? nowMs) < BROKEN_MS)
-    if (reached.join() === this.#told) return null
-    this.#told = reached.join()
+    if (reached.join() === this.#lastReported) return null
+    this.#lastReported = reached.join()
     return reached
   }
 }

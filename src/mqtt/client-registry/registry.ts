@@ -7,104 +7,107 @@ export interface RegistryOptions extends HolderOptions, OwnerOptions {}
 export const REGISTRY: RegistryOptions = {
   answerMs: 3_000,
   digestMs: 1_000,
-  // 25,000 a second: a node's share of a million moves in less than two seconds.
+  // 25,000 claims per second.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,
   againMs: 500,
 }
 
-/** {@link ClientRegistry.tick} is due so often. */
+/** Interval at which the driver must call {@link ClientRegistry.tick}. */
 export const TICK_MS = 100
 
-/** What the host must do. */
+/** Actions for the driver. */
 export interface RegistryOutcomes<Token> {
-  /** Their CONNECT may be answered. */
+  /** Claims whose CONNECT may be accepted. */
   granted: Token[]
-  /** Their CONNECT is refused: a later one took the place. They are to be released. */
+  /** Claims whose CONNECT must be refused, because a later one won. The driver must release them. */
   refused: Token[]
-  /** They are to be closed with 0x8E, and released when they have given their session up. */
+  /** Claims whose connection must be closed with 0x8E, and released once the session is detached. */
   evicted: Token[]
 }
 
 /**
- * The registry of connected clients, as one node has it: a pure state machine, both holder of its own connections and
- * owner of the client ids that fall to it.
+ * One node's part of the cluster-wide registry of connected clients, as a pure state machine. Each node is both the
+ * claimant for its own connections and the owner of a share of all client ids.
  *
- * A client id belongs to one of the alive nodes, by rendezvous. Each connection is claimed there with the time of its
- * CONNECT; of several claims the latest stands, and the others are closed before the latest is granted. When the members
- * change, claims move to their new owners at a bounded rate, and meet there.
+ * Rendezvous hashing assigns each client id to one live node. Each connection is claimed there with its CONNECT
+ * timestamp. The latest claim wins, and the others are closed before it is granted. When membership changes, claims
+ * move to their new owners at a bounded rate, and conflicts are resolved there.
  *
- * Views of the members may differ for a while: then there may be two connections, until the views agree again.
+ * While nodes disagree about membership, a client id may have two connections.
  */
 export class ClientRegistry<Token> {
   readonly #node: string
   readonly #run: number
-  readonly #holder: Holder<Token>
-  readonly #owner: Owner
+  readonly #claimant: Holder<Token>
+  readonly #directory: Owner
   #outcomes: RegistryOutcomes<Token> = { granted: [], refused: [], evicted: [] }
   #messages = new Map<string, ClientMessage[]>()
   #toSelf: ClientMessage[] = []
-  /** Messages of earlier runs of their senders. */
+  /** Number of messages ignored because they came from an earlier incarnation of the sender. */
   stale = 0
 
-  /** @param run of this process: each start of the node has a higher one */
+  /** @param run this node's incarnation, which increases with every start */
   constructor(node: string, run: number, options: RegistryOptions = REGISTRY) {
     this.#node = node
     this.#run = run
     const emit = (to: string, message: ClientMessage) => this.#emit(to, message)
-    this.#owner = new Owner(options, emit)
-    this.#holder = new Holder(options, emit, {
+    this.#directory = new Owner(options, emit)
+    this.#claimant = new Holder(options, emit, {
       granted: (token) => this.#outcomes.granted.push(token),
       refused: (token) => this.#outcomes.refused.push(token),
       evicted: (token) => this.#outcomes.evicted.push(token),
     })
   }
 
-  /** Connections of this node. */
+  /** Number of local connections that are claimed. */
   get held(): number {
-    return this.#holder.size
+    return this.#claimant.size
   }
 
-  /** Claims that this node owns the keys of. */
+  /** Number of claims stored here, for the keys that this node owns. */
   get owned(): number {
-    return this.#owner.claims
+    return this.#directory.claims
   }
 
   get sweeping(): boolean {
-    return this.#holder.sweeping
+    return this.#claimant.sweeping
   }
 
-  /** Who is alive and has clients, this node among them. */
+  /** Sets the live nodes that serve clients, including this one. */
   setMembers(members: readonly string[], nowMs: number): void {
-    const before = this.#holder.members.members
-    for (const member of before) if (!members.includes(member)) this.#owner.gone(member, nowMs)
-    this.#holder.setMembers(members)
-    this.#settle(nowMs)
+    const before = this.#claimant.members.members
+    for (const member of before) if (!members.includes(member)) this.#directory.gone(member, nowMs)
+    this.#claimant.setMembers(members)
+    this.#deliverToSelf(nowMs)
   }
 
-  /** A CONNECT came: {@link RegistryOutcomes.granted} or `refused` follows, at once where this node is the owner. */
+  /**
+   * Claims a key for a CONNECT. A `granted` or `refused` outcome follows, synchronously if this node owns the key and
+   * there is no conflict.
+   */
   claim(key: string, token: Token, time: number, nowMs: number): void {
-    this.#holder.claim(key, token, time, nowMs)
-    this.#settle(nowMs)
+    this.#claimant.claim(key, token, time, nowMs)
+    this.#deliverToSelf(nowMs)
   }
 
-  /** A connection is gone. Does nothing where another one of this node has taken its place. */
+  /** Withdraws a closed connection's claim. Does nothing if a newer local connection has replaced it. */
   release(key: string, token: Token, nowMs: number): void {
-    this.#holder.release(key, token)
-    this.#settle(nowMs)
+    this.#claimant.release(key, token)
+    this.#deliverToSelf(nowMs)
   }
 
-  /** @param run of the sender */
+  /** @param run the sender's incarnation */
   received(from: string, run: number, messages: readonly ClientMessage[], nowMs: number): void {
     for (const message of messages) if (!this.#handle(from, run, message, nowMs)) this.stale++
-    this.#settle(nowMs)
+    this.#deliverToSelf(nowMs)
   }
 
   tick(nowMs: number): void {
-    this.#holder.tick(nowMs)
-    this.#owner.tick(nowMs)
-    this.#settle(nowMs)
+    this.#claimant.tick(nowMs)
+    this.#directory.tick(nowMs)
+    this.#deliverToSelf(nowMs)
   }
 
   outcomes(): RegistryOutcomes<Token> {
@@ -117,7 +120,7 @@ export class ClientRegistry<Token> {
     return this.#messages.size > 0
   }
 
-  /** What to send, by node; in order. Losing some heals within a few digests. */
+  /** Takes the outgoing messages, in order for each node. Lost messages are repaired within a few digests. */
   messages(): Map<string, ClientMessage[]> {
     const messages = this.#messages
     this.#messages = new Map()
@@ -130,9 +133,9 @@ export class ClientRegistry<Token> {
       case 'withdraw':
       case 'digest':
       case 'reset':
-        return this.#owner.received(from, run, message, nowMs)
+        return this.#directory.received(from, run, message, nowMs)
       default:
-        this.#holder.received(from, message)
+        this.#claimant.received(from, message)
         return true
     }
   }
@@ -147,8 +150,8 @@ export class ClientRegistry<Token> {
     else known.push(message)
   }
 
-  /** What this node tells itself is heard at once. */
-  #settle(nowMs: number): void {
+  /** Handles the messages that this node sent to itself, synchronously. */
+  #deliverToSelf(nowMs: number): void {
     while (this.#toSelf.length > 0) {
       const messages = this.#toSelf
       this.#toSelf = []

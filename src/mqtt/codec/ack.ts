@@ -13,14 +13,14 @@ import { isReasonAllowed, REASON } from './reason.ts'
 import { isStrictUtf8 } from './utf8.ts'
 import { readVarint, varintSize } from './varint.ts'
 
-/** The parts of an ack. Owned by the caller and filled anew by every {@link parseAck}. */
+/** The parsed fields of an acknowledgement. The caller owns it, and every {@link parseAck} overwrites it. */
 export class AckView {
   buffer: Buffer = Buffer.alloc(0)
   /** PACKET.PUBACK, PUBREC, PUBREL or PUBCOMP. */
   type = 0
   packetId = 0
   reasonCode = 0
-  /** The properties' content; equal to `propertiesEnd` where there are none. */
+  /** Start of the properties. Equal to `propertiesEnd` if there are none. */
   propertiesStart = 0
   propertiesEnd = 0
 }
@@ -53,7 +53,9 @@ export function parseAck(
   return length === 3 ? 0 : parseAckProperties(view, body + 3, end)
 }
 
-/** Writes an ack without properties: 4 bytes, 5 where version 5 has a failure to tell. Returns the offset after it. */
+/**
+ * Writes an acknowledgement without properties: 4 bytes, or 5 with an MQTT 5 reason code. Returns the offset after it.
+ */
 export function writeAck(
   target: Uint8Array,
   offset: number,
@@ -72,10 +74,10 @@ export function writeAck(
   return offset + 5
 }
 
-/** The most that {@link writeAck} writes. */
+/** The maximum number of bytes that {@link writeAck} writes. */
 export const ACK_BYTES_MAX = 5
 
-/** True for a PINGREQ; a frame of that type for which this is false is malformed. */
+/** True for a well-formed PINGREQ. */
 export function isPingreq(first: number, body: number, end: number): boolean {
   return first === PACKET.PINGREQ << 4 && body === end
 }
@@ -94,7 +96,7 @@ function hasAckFlags(first: number, version: ProtocolVersion): boolean {
   return flags === 2 || (version === 3 && flags === 10)
 }
 
-/** A reason string at most once, user properties, nothing else. */
+/** Validates an acknowledgement's properties: only user properties and at most one reason string are allowed. */
 function parseAckProperties(view: AckView, at: number, end: number): number {
   const buffer = view.buffer
   const length = readVarint(buffer, at, end)

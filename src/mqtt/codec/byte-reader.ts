@@ -57,7 +57,7 @@ export class ByteReader {
   varint(field: string): number {
     const value = readVarint(this.buffer, this.at, this.end)
     if (value < 0) {
-      this.malformed(`${field} is no variable byte integer`)
+      this.malformed(`${field} is not a valid variable byte integer`)
       return 0
     }
     this.at += varintSize(value)
@@ -81,13 +81,13 @@ export class ByteReader {
     return this.#has(length, field) ? this.take(length) : Buffer.alloc(0)
   }
 
-  /** The next `length` bytes, which must be there. */
+  /** Returns a copy of the next `length` bytes. The caller must have checked that they exist. */
   take(length: number): Buffer {
     this.at += length
     return Buffer.from(this.buffer.subarray(this.at - length, this.at))
   }
 
-  /** [MQTT-2.2.1-3] */
+  /** Reads a packet identifier, which must not be 0 [MQTT-2.2.1-3]. */
   packetId(): number {
     const id = this.uint16('packet identifier')
     if (id === 0 && this.failure === 0) this.fail(REASON.PROTOCOL_ERROR, 'packet identifier is 0')

@@ -6,7 +6,7 @@ export class ByteWriter {
   at = 0
   #buffer: Buffer = Buffer.allocUnsafe(128)
 
-  /** What was written; a view. */
+  /** Returns the bytes written so far, without copying them. */
   bytes(): Buffer {
     return this.#buffer.subarray(0, this.at)
   }
@@ -52,7 +52,7 @@ export class ByteWriter {
     this.at += bytes.length
   }
 
-  /** Puts `value` before what stands at `offset`: a length that is known only afterwards. */
+  /** Inserts `value` at `offset` and shifts the following bytes. Used for lengths that are known only afterwards. */
   insertVarint(offset: number, value: number): void {
     assert(value <= VARINT_MAX, 'A length must fit into four bytes')
     const size = varintSize(value)

@@ -1,8 +1,9 @@
 /**
- * CONNECT and CONNACK.
+ * Decodes CONNECT and CONNACK.
  *
- * A CONNECT is refused in the way its own version knows: see `connackVersion` of a DecodeError. What is legal on the
- * wire but not acceptable (an empty client id with clean session 0, say) is the session's to refuse.
+ * How an invalid CONNECT is refused depends on its protocol version: see `connackVersion` in DecodeError. A CONNECT
+ * that is well formed but unacceptable, such as an empty client id with clean session 0, is refused by the session
+ * instead.
  *
  * Source: MQTT 5.0 3.1, 3.2; 3.1.1 3.1, 3.2; 3.1 3.1, 3.2.
  */
@@ -46,7 +47,10 @@ export function decodeConnect(buffer: Buffer, first: number, body: number, end: 
   return reader.failure === 0 ? packet : refusalOf(reader, version === 5 ? 5 : 0) // [MQTT-3.1.4-1]
 }
 
-/** MQTT 5 has options for what a bridge needs, and no such dialect. */
+/**
+ * Maps protocol name and level to a version. Mosquitto's bridge bit is accepted only for 3.x, because MQTT 5 has
+ * subscription options instead.
+ */
 function versionOf(name: 'MQTT' | 'MQIsdp', level: number): ProtocolVersion | null {
   const plain = level & ~BRIDGE_BIT
   if (name === 'MQIsdp') return plain === 3 ? 3 : null
@@ -82,7 +86,9 @@ function readConnect(reader: ByteReader, version: ProtocolVersion, bridge: boole
   }
 }
 
-/** 3.1 disregards what it does not use: bit 0, and the will's QoS and RETAIN where there is no will. */
+/**
+ * Validates the connect flags. MQTT 3.1 ignores unused ones: bit 0, and the will's QoS and RETAIN if there is no will.
+ */
 function checkFlags(reader: ByteReader, flags: number, version: ProtocolVersion): void {
   const willQos = flags & WILL_QOS
   if (version > 3 && (flags & RESERVED_FLAG) !== 0) reader.malformed('reserved connect flag is set') // [MQTT-3.1.2-3]
@@ -96,7 +102,9 @@ function checkFlags(reader: ByteReader, flags: number, version: ProtocolVersion)
   }
 }
 
-/** 3.1 section 3.1: where the remaining length says that the field is missing, it outweighs the flag. */
+/**
+ * Whether an optional field is present. In MQTT 3.1 (section 3.1), the packet may end before a field whose flag is set.
+ */
 function isPresent(reader: ByteReader, flags: number, flag: number, version: ProtocolVersion): boolean {
   return (flags & flag) !== 0 && (version > 3 || reader.left > 0)
 }
@@ -112,7 +120,7 @@ function readWill(reader: ByteReader, flags: number, version: ProtocolVersion): 
   return { topic, payload, qos, retain: (flags & WILL_RETAIN_FLAG) !== 0, properties, rawProperties }
 }
 
-/** What the will's message will carry, from the properties whose length field is at `start`. */
+/** Extracts the will properties that are forwarded to subscribers. `start` is the offset of the property length. */
 function rawWillProperties(reader: ByteReader, start: number, end: number): Uint8Array {
   if (reader.failure !== 0 || start === end) return new Uint8Array(0)
   const length = readVarint(reader.buffer, start, end)
@@ -137,7 +145,7 @@ export function decodeConnack(reader: ByteReader, version: ProtocolVersion): Con
   }
   const sessionPresent = version > 3 && flags === 1
   if (sessionPresent && code !== 0) {
-    reader.fail(REASON.PROTOCOL_ERROR, 'a refusal says that a session is present') // [MQTT-3.2.2-6]
+    reader.fail(REASON.PROTOCOL_ERROR, 'Session Present is set in a refusal') // [MQTT-3.2.2-6]
   }
   const properties = version === 5 ? readProperties<Connack['properties']>(reader, PACKET.CONNACK) : {}
   return finish(reader) ?? { type: 'connack', sessionPresent, reasonCode: reasonCode ?? code, properties }

@@ -6,12 +6,12 @@ export function refusal(reasonCode: number, message: string, connackVersion: Pro
   return { type: 'error', reasonCode, message, connackVersion }
 }
 
-/** The failure that `reader` remembers. */
+/** Returns the reader's recorded failure as a decode error. */
 export function refusalOf(reader: ByteReader, connackVersion: ProtocolVersion | 0 = 0): DecodeError {
   return refusal(reader.failure, reader.message, connackVersion)
 }
 
-/** The last check of a packet: nothing failed, and nothing is left. */
+/** The final check of a packet. Returns an error if a read failed or bytes are left over, and null otherwise. */
 export function finish(reader: ByteReader): DecodeError | null {
   if (reader.left > 0) reader.malformed('bytes follow the last field')
   return reader.failure === 0 ? null : refusalOf(reader)

@@ -12,7 +12,7 @@ import { PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
 
-/** Filters in one packet: what a turn can decode. The specification sets no limit. */
+/** Maximum filters per packet, so that decoding fits in one event loop turn. The specification sets no limit. */
 const FILTERS_MAX = 16_384
 
 const QOS = 0x03

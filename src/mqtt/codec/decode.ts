@@ -1,10 +1,10 @@
 /**
- * Decodes any packet of any version, from either side, into a value. Never throws: what is wrong comes back as a
- * {@link DecodeError} with the reason code that the specification names.
+ * Decodes any packet of any version, in either direction, into an object. Never throws: invalid input returns a
+ * {@link DecodeError} with the reason code that the specification requires.
  *
- * The hot packets have a faster way, `parsePublish` and `parseAck`; this one uses the same checks for them.
+ * The hot path uses `parsePublish` and `parseAck` instead. This decoder calls them too, so both apply the same checks.
  *
- * Source: MQTT 5.0 chapter 3; 3.1.1 chapter 3; 3.1 chapter 3 (its laxer rules stand where they apply).
+ * Source: MQTT 5.0 chapter 3; 3.1.1 chapter 3; 3.1 chapter 3, whose laxer rules apply to 3.1 clients.
  */
 import type { QoS } from '../../base/message.ts'
 import { AckView, parseAck } from './ack.ts'
@@ -25,10 +25,10 @@ const SERVER_ONLY = bits(PACKET.CONNACK, PACKET.SUBACK, PACKET.UNSUBACK, PACKET.
 const FLAGS_0010 = bits(PACKET.PUBREL, PACKET.SUBSCRIBE, PACKET.UNSUBSCRIBE)
 
 /**
- * Decodes the frame whose body is [body, end) of `buffer`; the fixed header stands before it, as a `FrameReader`
- * presents it.
- * @param first first byte of the frame
- * @param version of the connection; a CONNECT reports its own
+ * Decodes the frame whose body is [body, end) of `buffer`. The fixed header must precede the body, as `FrameReader`
+ * provides it.
+ * @param first the first byte of the frame
+ * @param version the connection's protocol version; a CONNECT carries its own
  */
 export function decodePacket(
   buffer: Buffer,

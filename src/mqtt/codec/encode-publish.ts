@@ -1,8 +1,8 @@
 /**
- * Writes PUBLISH into a buffer that the caller owns, from bytes that are never decoded.
+ * Encodes a PUBLISH into a caller's buffer, copying topic, properties and payload as raw bytes.
  *
- * Hot path: one {@link PublishOut} is filled anew for every packet; all parts are ranges, so that no view is made
- * (bench/micro/codec.ts).
+ * Hot path: one {@link PublishOut} is reused for every packet, and its parts are byte ranges, so no Buffer view is
+ * allocated (bench/micro/codec.ts).
  *
  * Source: MQTT 5.0 section 3.3.
  */
@@ -14,7 +14,7 @@ import { copyBytes, varintSize, writeVarint } from './varint.ts'
 
 const NO_IDENTIFIERS: readonly number[] = []
 
-/** What the next PUBLISH consists of. The caller sets every field that differs from the last packet. */
+/** The fields of the next PUBLISH to encode. The caller must set every field that differs from the previous packet. */
 export class PublishOut {
   version: ProtocolVersion = 4
   qos = 0
@@ -22,11 +22,11 @@ export class PublishOut {
   dup = false
   /** 1 to 65,535 where QoS > 0. */
   packetId = 0
-  /** False where the client knows the topic by `topicAlias`. */
+  /** False if the client already knows the topic by `topicAlias`. */
   sendTopic = true
-  /** 0 for none. Like all that follows up to the payload: version 5 only, ignored for 3.x. */
+  /** 0 for none. This and the other properties are ignored for MQTT 3.x. */
   topicAlias = 0
-  /** Seconds that are left; NO_EXPIRY (-1) for none. */
+  /** The remaining expiry interval, or NO_EXPIRY (-1). */
   messageExpirySeconds = NO_EXPIRY
   subscriptionIds: readonly number[] = NO_IDENTIFIERS
 
@@ -41,10 +41,10 @@ export class PublishOut {
   payloadStart = 0
   payloadEnd = 0
 
-  /** Set by {@link writePublish}: where in the target the packet id stands, to be patched in copies; -1 for QoS 0. */
+  /** Set by {@link writePublish}: the offset of the packet id, for patching copies of the packet. -1 for QoS 0. */
   packetIdAt = -1
 
-  /** UTF-8 bytes of the topic. */
+  /** Sets the topic from its UTF-8 bytes. */
   setTopic(bytes: Uint8Array, start = 0, end: number = bytes.length): void {
     this.topic = bytes
     this.topicStart = start

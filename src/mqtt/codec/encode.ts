@@ -1,7 +1,7 @@
 /**
- * Encodes any packet for any version. Properties, and reason codes that 3.x does not know, are left out for 3.x.
+ * Encodes any packet for any version. For MQTT 3.x, properties and unsupported reason codes are omitted.
  *
- * Packets come from the broker itself: one that cannot be put on the wire breaks an invariant.
+ * The packets come from the broker itself, so one that cannot be encoded is an assertion failure.
  *
  * Source: MQTT 5.0 chapter 3; 3.1.1 chapter 3.
  */
@@ -25,10 +25,10 @@ import { connackReturnCode, REASON } from './reason.ts'
 
 /** 3.x SUBACK: the subscription failed. */
 const FAILURE = 0x80
-/** 3.x CONNACK, for a reason that 3.x has no code for. */
+/** The 3.x CONNACK return code used for a reason that has no code of its own. */
 const SERVER_UNAVAILABLE_3 = 3
 
-/** The packet's bytes, in a buffer of its own. */
+/** Encodes a packet into a new buffer. */
 export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
   const writer = new ByteWriter()
   writer.byte(firstByte(packet))
@@ -38,9 +38,9 @@ export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
 }
 
 /**
- * As {@link encodePacket}, within the receiver's maximum packet size: the reason string is left out first, then the
- * user properties [MQTT-3.2.2-19] [MQTT-3.2.2-20] and their siblings. Null when that does not help; a PUBLISH, a
- * SUBSCRIBE and what else must stay complete is never cut.
+ * Like {@link encodePacket}, but within the receiver's maximum packet size. It omits the reason string first and then
+ * the user properties ([MQTT-3.2.2-19], [MQTT-3.2.2-20] and the same rules for other packets). Returns null if the
+ * packet is still too large. PUBLISH, CONNECT, SUBSCRIBE and UNSUBSCRIBE are never shortened.
  */
 export function encodeWithin(packet: Packet, version: ProtocolVersion, packetBytesMax: number): Buffer | null {
   const full = encodePacket(packet, version)
@@ -131,7 +131,10 @@ function writeBody(writer: ByteWriter, packet: Packet, version: ProtocolVersion)
   }
 }
 
-/** The end of an ack or a DISCONNECT: both may leave out what is success and empty (MQTT 5.0 3.4.2.1, 3.14.2.1). */
+/**
+ * Writes the reason code and properties of an acknowledgement or DISCONNECT. Both are omitted for a success without
+ * properties (MQTT 5.0 3.4.2.1, 3.14.2.1).
+ */
 function writeReason(writer: ByteWriter, packet: Ack | Disconnect, version: ProtocolVersion): void {
   if (version < 5) return
   const empty = isEmpty(packet.properties)
@@ -196,7 +199,7 @@ function writeUnsubscribe(writer: ByteWriter, packet: Unsubscribe, version: Prot
   for (const filter of packet.filters) writer.string(filter)
 }
 
-/** A 3.x SUBACK knows one failure, 0x80; a 3.x UNSUBACK carries no codes. */
+/** Writes the body of a SUBACK or UNSUBACK. In MQTT 3.x, every SUBACK failure is 0x80, and UNSUBACK has no codes. */
 function writeReasonCodes(writer: ByteWriter, packet: Suback | Unsuback, version: ProtocolVersion): void {
   writer.uint16(packet.packetId)
   if (version === 5) writeProperties(writer, packetNumber(packet), packet.properties)

@@ -1,11 +1,11 @@
 /**
- * Cuts a byte stream into MQTT frames.
+ * Splits a byte stream into MQTT frames.
  *
- * Hot path: every byte of every connection passes here. A frame that lies whole in a chunk is presented as offsets
- * into that chunk: nothing is copied and nothing allocated (10 ns a frame, bench/micro/codec.ts). Only the cut frame at
- * the end of a chunk is copied, so that the chunk's memory may be used again.
+ * Hot path: every input byte passes here. A frame that lies within one chunk is exposed as offsets into that chunk,
+ * without a copy or an allocation (10 ns per frame, bench/micro/codec.ts). Only an incomplete frame at the end of a
+ * chunk is copied, so that the chunk's memory can be reused.
  *
- * Memory: the copy grows with the bytes that have arrived, never with the length that was announced.
+ * That copy grows with the bytes received, never with the length that the peer announced.
  *
  * Source: MQTT 5.0 section 2.1.
  */
@@ -18,13 +18,15 @@ export const FRAME_TOO_LARGE = 3
 export type FrameStatus = typeof FRAME_MORE | typeof FRAME_READY | typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE
 
 const NOTHING = Buffer.alloc(0)
-/** A packet type, and a remaining length of at most four bytes. */
+/** Maximum size of the fixed header: one byte for type and flags, and up to four for the remaining length. */
 const HEADER_BYTES_MAX = 5
-/** The first size of the copy of a cut frame. */
+/** Initial size of the buffer for an incomplete frame. */
 const CARRY_BYTES_MIN = 256
 
 export class FrameReader {
-  /** Valid after {@link FRAME_READY}, until the next call. Where the frame is: a chunk, or a buffer of its own. */
+  /**
+   * The buffer that holds the frame: the pushed chunk, or a copy. Valid after {@link FRAME_READY}, until the next call.
+   */
   buffer: Buffer = NOTHING
   /** First byte of the frame: type << 4 | flags. Valid after {@link FRAME_TOO_LARGE} as well. */
   first = 0
@@ -40,7 +42,7 @@ export class FrameReader {
   #packetBytesMax: number
   #chunk: Buffer = NOTHING
   #at = 0
-  /** The beginning of a frame whose end has not arrived. Handed over with the frame, never written again. */
+  /** The start of an incomplete frame. Once complete, the buffer is handed to the caller and never written again. */
   #carry: Buffer = NOTHING
   #carried = 0
   #failure: typeof FRAME_MALFORMED | typeof FRAME_TOO_LARGE | 0 = 0
@@ -64,19 +66,19 @@ export class FrameReader {
     return this.#carried > 0 ? this.#carry[0]! : -1
   }
 
-  /** Bytes of memory held between turns: the cut frame's copy, and what was pushed and not taken yet. */
+  /** Bytes of memory held: the copy of an incomplete frame, plus pushed bytes that are not consumed yet. */
   get bufferedBytes(): number {
     return this.#carry.length + this.#chunk.length - this.#at
   }
 
-  /** True while pushed bytes have not been looked at: call {@link next} again, or {@link retain}. */
+  /** True while pushed bytes are unconsumed. The caller must then call {@link next} again, or {@link retain}. */
   pending(): boolean {
     return this.#at < this.#chunk.length
   }
 
   /**
-   * Adds bytes of the stream. The reader borrows `chunk` until `next` has returned {@link FRAME_MORE} or `retain` was
-   * called. To push while bytes are pending is allowed, and costs a copy of both.
+   * Adds input. The reader borrows `chunk` until `next` returns {@link FRAME_MORE} or `retain` is called. Pushing while
+   * bytes are pending is allowed, but copies both.
    */
   push(chunk: Buffer): void {
     if (this.#failure !== 0) return
@@ -84,14 +86,14 @@ export class FrameReader {
     this.#at = 0
   }
 
-  /** Copies what is pending, so that the chunk's memory may be used again while frames are still to be read. */
+  /** Copies the pending bytes, so that the caller may reuse the chunk's memory before all frames are read. */
   retain(): void {
     if (!this.pending()) return
     this.#chunk = Buffer.from(this.#chunk.subarray(this.#at))
     this.#at = 0
   }
 
-  /** Puts the frame that was just presented back: the next call of {@link next} gives it again. */
+  /** Pushes the current frame back, so that {@link next} returns it again. */
   unread(): void {
     if (this.buffer === this.#chunk) {
       this.#at = this.start
@@ -141,7 +143,7 @@ export class FrameReader {
     return failure
   }
 
-  /** Goes on with the frame that was cut by the end of an earlier chunk. */
+  /** Continues the incomplete frame from an earlier chunk. */
   #complete(): FrameStatus {
     let body = lengthEnd(this.#carry, 0, this.#carried)
     while (body === 0 && this.pending()) {
@@ -179,7 +181,7 @@ export class FrameReader {
     this.#at += count
   }
 
-  /** Lets go of the chunk, so that an idle connection pins no memory. */
+  /** Releases the chunk, so that an idle connection pins no memory. */
   #more(): FrameStatus {
     this.buffer = NOTHING
     this.#chunk = NOTHING
@@ -204,7 +206,7 @@ function lengthEnd(bytes: Uint8Array, start: number, limit: number): number {
   return -1
 }
 
-/** The remaining length in [start, end). */
+/** Decodes the remaining length in [start, end). */
 function lengthValue(bytes: Uint8Array, start: number, end: number): number {
   let value = 0
   for (let i = end - 1; i >= start; i--) value = (value << 7) | (bytes[i]! & 0x7f)

@@ -1,6 +1,6 @@
 /**
- * The properties that go on to subscribers, between the bytes that a message carries and a value that people read and
- * write: for what publishes and shows messages without a packet.
+ * Converts a message's forwarded properties between their encoded bytes and an object. Used by code that publishes or
+ * displays messages without an MQTT packet, such as the HTTP API.
  */
 import { NO_BYTES } from '../../base/message.ts'
 import { ByteReader } from './byte-reader.ts'
@@ -10,10 +10,13 @@ import { PACKET } from './packet-type.ts'
 import { readPropertyList, writeProperties } from './properties.ts'
 import { readVarint, varintSize } from './varint.ts'
 
-/** Expiry is a field of the message: it counts down. */
+/** Excludes the expiry interval, which is a separate field of the message because it counts down. */
 export type ForwardedProperties = Omit<MessageProperties, 'messageExpiryInterval'>
 
-/** As a message has them. Texts are well-formed and fit into 65,535 bytes: the caller checked them. */
+/**
+ * Encodes properties in the form that a message stores. The caller must have checked that strings are well formed and
+ * at most 65,535 bytes.
+ */
 export function encodeForwarded(properties: ForwardedProperties): Uint8Array {
   const writer = new ByteWriter()
   writeProperties(writer, PACKET.PUBLISH, properties)
@@ -22,7 +25,7 @@ export function encodeForwarded(properties: ForwardedProperties): Uint8Array {
   return length === 0 ? NO_BYTES : bytes.subarray(varintSize(length))
 }
 
-/** Of a message whose properties were checked when it came. */
+/** Decodes a message's properties, which were validated when it was received. */
 export function decodeForwarded(bytes: Uint8Array): ForwardedProperties {
   if (bytes.length === 0) return {}
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)

@@ -25,7 +25,7 @@ export function packetName(type: number): string {
 /** The protocol levels: 3 is MQTT 3.1 ("MQIsdp"), 4 is 3.1.1, 5 is 5.0. */
 export type ProtocolVersion = 3 | 4 | 5
 
-/** Of the protocol level in a 3.x CONNECT: a bridge of mosquitto speaks. */
+/** Set in the protocol level of a 3.x CONNECT by a Mosquitto bridge. */
 export const BRIDGE_BIT = 0x80
 
 /** Which side sent the packet: some are legal in one direction only. */

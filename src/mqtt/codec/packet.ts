@@ -23,7 +23,7 @@ interface WithAuthentication {
   authenticationData?: Buffer
 }
 
-/** What travels with an application message. */
+/** The properties of an application message. */
 export interface MessageProperties extends WithUserProperties {
   payloadFormatIndicator?: number
   /** Seconds. */
@@ -56,8 +56,8 @@ export interface Will {
   retain: boolean
   properties: WillProperties
   /**
-   * What of `properties` goes on to subscribers, as the bytes that arrived: see `stripProperties`. Filled by the
-   * decoder; the encoder writes `properties` and does not look here.
+   * The encoded subset of `properties` that is forwarded to subscribers: see `stripProperties`. The decoder sets it and
+   * the encoder ignores it.
    */
   rawProperties: Uint8Array
 }
@@ -65,7 +65,7 @@ export interface Will {
 export interface Connect {
   type: 'connect'
   version: ProtocolVersion
-  /** Another broker speaks, in the dialect of mosquitto's 3.x bridges: see {@link BRIDGE_BIT}. */
+  /** True if the client is another broker that uses Mosquitto's 3.x bridge extension. See {@link BRIDGE_BIT}. */
   bridge: boolean
   clientId: string
   /** Clean session in 3.x. */
@@ -110,13 +110,13 @@ export interface PublishProperties extends MessageProperties {
 
 export interface Publish {
   type: 'publish'
-  /** Empty where the topic alias stands for it. */
+  /** Empty if the topic alias replaces it. */
   topic: string
   payload: Buffer
   qos: QoS
   retain: boolean
   dup: boolean
-  /** 0 where QoS is 0. */
+  /** 0 for QoS 0. */
   packetId: number
   properties: PublishProperties
 }
@@ -214,8 +214,8 @@ export interface DecodeError {
   reasonCode: number
   message: string
   /**
-   * For a refused CONNECT: the version in which a CONNACK with `reasonCode` is to be sent before the close; 0 where the
-   * close must be silent. Always 0 for other packets.
+   * For a refused CONNECT, the protocol version in which to send a CONNACK with `reasonCode` before closing, or 0 to
+   * close without one. Always 0 for other packets.
    */
   connackVersion: ProtocolVersion | 0
 }

@@ -1,7 +1,8 @@
 /**
- * Properties of the packets off the hot path, by one table: name, wire type, packets, and the rule of the value.
+ * Table-driven encoding and decoding of MQTT 5 properties, for packets off the hot path. Each row gives a property's
+ * name, wire type, validation rule and allowed packets.
  *
- * Source: MQTT 5.0 section 2.2.2.2 (table 2-4); rules from the property's own section.
+ * Source: MQTT 5.0 section 2.2.2.2 (table 2-4), and each property's own section for its rule.
  */
 import { isValidTopicName } from '../../base/topic.ts'
 import type { ByteReader } from './byte-reader.ts'
@@ -10,10 +11,13 @@ import { PACKET } from './packet-type.ts'
 import { PROPERTY } from './property-bytes.ts'
 import { REASON } from './reason.ts'
 
-/** A will's properties are a list of their own inside CONNECT; it gets the packet type that nobody has. */
+/** A pseudo packet type for the will properties inside CONNECT. It uses the reserved type number 0. */
 export const WILL = 0
 
-/** User properties in one packet off the hot path: what a turn can decode. The specification sets no limit. */
+/**
+ * Maximum user properties in a packet other than PUBLISH, so that decoding fits in one event loop turn. The
+ * specification sets no limit.
+ */
 const USER_PROPERTIES_MAX = 16_384
 
 type WireType = 'byte' | 'flag' | 'uint16' | 'uint32' | 'varint' | 'string' | 'binary'
@@ -85,7 +89,7 @@ export function readProperties<T extends object>(reader: ByteReader, packetType:
   return properties
 }
 
-/** The same up to the reader's end, where no length stands before them. */
+/** Reads properties up to the reader's end, without a length prefix. */
 export function readPropertyList<T extends object>(reader: ByteReader, packetType: number): T {
   const bag: Bag = {}
   while (reader.left > 0) readProperty(reader, packetType, bag)

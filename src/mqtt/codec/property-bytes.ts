@@ -1,7 +1,7 @@
 /**
- * Property identifiers, and the walk over properties that are known to be well formed.
+ * Property identifiers, and operations on encoded properties that are already validated.
  *
- * A message keeps its properties as the bytes that arrived; what belongs to one hop only is taken out here.
+ * A message keeps its properties as the bytes that arrived. Properties that apply to one hop only are removed here.
  *
  * Source: MQTT 5.0 section 2.2.2.2.
  */
@@ -39,9 +39,9 @@ export const PROPERTY = {
 } as const
 
 /**
- * What of a PUBLISH's or will's properties goes on to subscribers, in its order: payload format, content type,
- * response topic, correlation data and user properties; without topic alias, subscription identifiers, message expiry
- * and will delay, which are written anew. The range must have been checked. Returns a copy.
+ * Returns a copy of the PUBLISH or will properties that are forwarded to subscribers, in their original order: payload
+ * format, content type, response topic, correlation data and user properties. Topic alias, subscription identifiers,
+ * message expiry and will delay are removed. The range must already be validated.
  */
 export function stripProperties(bytes: Uint8Array, start: number, end: number): Uint8Array {
   let kept = 0
@@ -53,7 +53,7 @@ export function stripProperties(bytes: Uint8Array, start: number, end: number): 
   if (kept === 0) return NO_BYTES
   const target = new Uint8Array(kept)
   let offset = 0
-  let run = start // where the properties began that are kept and not copied yet
+  let run = start // start of the kept properties that are not copied yet
   for (let at = start; at < end; ) {
     const next = afterProperty(bytes, at, end)
     if (!isForwarded(bytes[at]!)) {

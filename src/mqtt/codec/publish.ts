@@ -1,8 +1,8 @@
 /**
- * Reads PUBLISH by offsets, without an object per packet or field.
+ * Parses a PUBLISH into offsets, without allocating an object per packet or field.
  *
- * Hot path: every message passes here. One view serves all packets; a topic becomes a string and a payload a view only
- * where somebody asks (a native copy costs 40 ns, the whole parse 16-22 ns: bench/micro/codec.ts).
+ * Hot path: every message passes here. One view is reused for all packets, and the topic and payload are extracted only
+ * on demand (a native copy costs 40 ns, the whole parse 16-22 ns: bench/micro/codec.ts).
  *
  * Source: MQTT 5.0 section 3.3.
  */
@@ -17,7 +17,7 @@ import { readVarint, varintSize } from './varint.ts'
 const HASH = 0x23
 const PLUS = 0x2b
 
-/** Where the parts of a PUBLISH are. Owned by the caller and filled anew by every {@link parsePublish}. */
+/** The fields and offsets of a parsed PUBLISH. The caller owns it, and every {@link parsePublish} overwrites it. */
 export class PublishView {
   buffer: Buffer = Buffer.alloc(0)
   frameStart = 0
@@ -28,7 +28,7 @@ export class PublishView {
   qos = 0
   retain = false
   dup = false
-  /** The properties' content, after the property length; equal to `propertiesEnd` where there are none. */
+  /** Start of the properties, after their length. Equal to `propertiesEnd` if there are none. */
   propertiesStart = 0
   propertiesEnd = 0
   payloadStart = 0
@@ -111,8 +111,8 @@ export function checkTopicName(buffer: Uint8Array, start: number, end: number): 
 }
 
 /**
- * The properties that go on to subscribers, as the bytes that arrived. A view of the packet where nothing must be
- * taken out, else a copy: whoever keeps it past the packet copies it.
+ * Returns the encoded properties that are forwarded to subscribers. The result may be a view into the packet, so copy
+ * it to keep it.
  */
 export function forwardProperties(view: PublishView): Uint8Array {
   if (view.propertiesStart === view.propertiesEnd) return NO_BYTES

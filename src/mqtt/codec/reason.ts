@@ -1,8 +1,8 @@
 /**
- * Every reason code of MQTT 5.0, by name, with the packets that may carry it and the side that may send it.
+ * Every MQTT 5.0 reason code, with the packets that may carry it and the side that may send it.
  *
- * One vocabulary for all versions: the rest of the broker speaks version 5 reason codes, and 3.x return codes exist
- * only on the wire, through the two tables at the end.
+ * The broker uses MQTT 5 reason codes for all protocol versions. MQTT 3.x return codes exist only on the wire, and the
+ * two tables at the end convert them.
  *
  * Source: MQTT 5.0 section 2.4 and the tables of 3.2.2.2, 3.4.2.1, 3.6.2.1, 3.9.3, 3.11.3, 3.14.2.1, 3.15.2.1.
  */
@@ -82,7 +82,7 @@ const DISCONNECT_CODES_SERVER = [
   ...[0x87, 0x89, 0x8b, 0x8d, 0x8e, 0x8f, 0x9a, 0x9b, 0x9c, 0x9d, 0x9e, 0x9f, 0xa0, 0xa1, 0xa2],
 ]
 
-/** For each packet type 256 bytes: which side may send this code in it. */
+/** Indexed by packet type and then by reason code: a bit mask of the sides that may send the code. */
 const SENDERS: readonly Uint8Array[] = Array.from({ length: 16 }, () => new Uint8Array(256))
 
 function permit(type: number, codes: readonly number[], senders: number): void {
@@ -103,12 +103,18 @@ permit(PACKET.AUTH, [REASON.SUCCESS], SERVER)
 permit(PACKET.AUTH, [REASON.CONTINUE_AUTHENTICATION], BOTH)
 permit(PACKET.AUTH, [REASON.REAUTHENTICATE], CLIENT)
 
-/** True when a version 5 packet of this type, sent by that side, may carry `code` [MQTT-3.4.2-1] and its siblings. */
+/**
+ * True if an MQTT 5 packet of this type from this side may carry `code` ([MQTT-3.4.2-1] and the same rule for other
+ * packets).
+ */
 export function isReasonAllowed(type: number, code: number, fromServer: boolean): boolean {
   return (SENDERS[type]![code]! & (fromServer ? SERVER : CLIENT)) !== 0
 }
 
-/** 3.x CONNACK return codes by version 5 reason code (MQTT 3.1.1 table 3.1); what is absent closes without a CONNACK. */
+/**
+ * 3.x CONNACK return codes by MQTT 5 reason code (MQTT 3.1.1 table 3.1). Other reasons close the connection without a
+ * CONNACK.
+ */
 const RETURN_CODES: ReadonlyMap<number, number> = new Map([
   [REASON.SUCCESS, 0],
   [REASON.UNSUPPORTED_PROTOCOL_VERSION, 1],
@@ -126,9 +132,9 @@ const RETURN_CODES: ReadonlyMap<number, number> = new Map([
 ])
 
 /**
- * The 3.x CONNACK return code for a version 5 reason code; null where a 3.x client is closed without a CONNACK: for a
- * CONNECT against the rules [MQTT-3.1.4-1 of 3.1.1], and for what passes by itself. Many clients take any refusal for
- * final and never come back, but connect again after a lost connection; that a refusal is told is a SHOULD (3.2.2.3).
+ * Returns the 3.x CONNACK return code for an MQTT 5 reason code, or null to close without a CONNACK. That applies to an
+ * invalid CONNECT [MQTT-3.1.4-1 of 3.1.1] and to temporary failures: many clients treat any refusal as final but
+ * reconnect after a lost connection, and sending the refusal is only a SHOULD (3.2.2.3).
  */
 export function connackReturnCode(reasonCode: number): number | null {
   return RETURN_CODES.get(reasonCode) ?? null

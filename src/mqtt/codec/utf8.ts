@@ -10,7 +10,7 @@ export const UTF8_INVALID = -1
 export const UTF8_ASCII = 0
 export const UTF8_MULTIBYTE = 1
 
-/** What the bytes in [start, end) are: one of the three constants above. */
+/** Classifies the bytes in [start, end) as invalid, ASCII or multibyte UTF-8. */
 export function utf8Kind(bytes: Uint8Array, start: number, end: number): number {
   for (let i = start; i < end; i++) {
     const byte = bytes[i]!

@@ -1,5 +1,5 @@
 /**
- * Variable Byte Integers, and bytes copied without a view.
+ * Variable Byte Integers, and a byte copy that allocates no Buffer view.
  *
  * Source: MQTT 5.0 section 1.5.5.
  */
@@ -38,7 +38,7 @@ export function readVarint(bytes: Uint8Array, start: number, end: number): numbe
   return -1
 }
 
-/** Up to here a loop beats the native copy, which costs 40 ns: bench/micro/codec.ts. */
+/** Up to this size a loop is faster than the native copy, which costs 40 ns (bench/micro/codec.ts). */
 const LOOP_BYTES_MAX = 20
 
 /** Copies [start, end) of `source` to `target`; returns the offset after it. No view is made. */

@@ -14,99 +14,105 @@ import type { FrontEnd } from './context.ts'
 import { queueLimitsOf } from './queue-limits.ts'
 import type { Control } from './session-driver.ts'
 
-/** An attachment with the subscriptions that the session had. */
+/** A successful attachment, with the subscriptions of the resumed session. */
 export interface AttachOutcome extends Attachment {
   subscriptions: readonly InboxSubscription[]
-  /** Publishes that earlier connections refused for good: see `mqtt/inbound/refused-publishes.ts`. */
+  /** Packet ids of publishes that earlier connections refused. See `mqtt/inbound/refused-publishes.ts`. */
   refusedPacketIds: readonly number[]
 }
 
 export type AttachRefusal = Refusal
 
-/** A node that has just started, or a range whose leader is new, takes a moment. */
+/** Time to wait for the session's inbox range, which is briefly unavailable after a node start or a leader election. */
 const READY_MS = 4_000
-/** Whether a client without expiry and will has a session nevertheless: without an answer it has none. */
+/** Timeout for looking up whether a client already has a stored session. */
 const HEAD_MS = 1_500
 
 /** Longest time that the packets of a new connection wait for the will of the previous one. */
 const WILL_MS = 5_000
 
-/** Nobody is there any more to be told: the session stays with whoever came later. */
-const GONE: AttachRefusal = { reasonCode: REASON.UNSPECIFIED_ERROR, reason: 'The client left' }
+/** The client disconnected while attaching, so this refusal is never sent. A later connection keeps the session. */
+const CLIENT_LEFT: AttachRefusal = {
+  reasonCode: REASON.UNSPECIFIED_ERROR,
+  reason: 'The client disconnected before CONNACK',
+}
 
 const TOO_MANY: AttachRefusal = {
   reasonCode: REASON.QUOTA_EXCEEDED,
-  reason: 'The tenant has all the persistent sessions it may have',
+  reason: 'The tenant has reached its persistent session quota',
 }
 
-/** The inbox service keeps some names for itself. */
-const NO_NAME: AttachRefusal = {
+/** Inbox names that start with U+0001 are reserved for internal use. */
+const RESERVED_CLIENT_ID: AttachRefusal = {
   reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
-  reason: 'A client id that begins with U+0001 can have no session',
+  reason: 'A client id that starts with U+0001 cannot have a stored session',
 }
 
-/** On another node, while this one was not answered yet [MQTT-3.1.4-3]. */
+/** A later connection on another node took over before this one got its CONNACK [MQTT-3.1.4-3]. */
 const TAKEN_OVER: AttachRefusal = {
   reasonCode: REASON.SESSION_TAKEN_OVER,
-  reason: 'A later connection took the session over',
+  reason: 'Session taken over by a later connection with the same client id',
 }
 
 /**
- * Makes a connection the owner of its session: the older connection of the client id is gone, what the inbox service
- * must know is committed, when this resolves. Never rejects.
+ * Makes a connection the owner of its session. When this resolves, any older connection with the same client id is
+ * closed and the attachment is committed in the inbox service. Never rejects.
  *
- * A session without expiry and without will leaves no trace in the inbox service; but one that an earlier connection
- * left there is resumed, or ended by clean start.
+ * A session with no expiry and no will is not stored in the inbox service. A session that an earlier connection stored
+ * there is still resumed, or deleted by Clean Start.
  */
 export async function attach(
   front: FrontEnd,
   connection: Connection,
-  who: Control,
+  driver: Control,
   agreement: Agreement,
   connect: Connect,
 ): Promise<AttachOutcome | AttachRefusal> {
   try {
-    const denial = await judge(front, connection, agreement, connect)
+    const denial = await checkRedirectAndWill(front, connection, agreement, connect)
     if (denial !== null) return denial
     const key = { tenant: connection.tenant, inbox: agreement.clientId as InboxId }
-    // Sooner than anything else that waits for other nodes: where they are out of reach, it is refused at once.
-    if (isKept(agreement, connect)) await front.inbox.ready(key, READY_MS)
-    if (connection.session.state === 'closed') return GONE
-    // Counted and claimed in one go: of many that come at once no more get in than may.
+    // This is the first wait for other nodes, so that a partitioned node refuses the client without further timeouts.
+    if (needsStoredSession(agreement, connect)) await front.inbox.ready(key, READY_MS)
+    if (connection.session.state === 'closed') return CLIENT_LEFT
+    // The quota check and the claim have no await between them, so concurrent CONNECTs cannot exceed the quota.
     const refusal = front.refuses(connection.tenant, agreement.clientId)
     if (refusal !== null) return refusal
-    const older = front.registry.claim(connection.tenant, agreement.clientId, who)
+    const older = front.registry.claim(connection.tenant, agreement.clientId, driver)
     if (older !== null) await older
     const askedMs = front.clock.monotonic()
-    // A node that is alone has nobody to ask.
-    if (front.clients !== undefined && !(await isLatest(front, front.clients, connection, who, agreement.clientId)))
+    // A single node has no cluster-wide client registry.
+    if (front.clients !== undefined && !(await isLatest(front, front.clients, connection, driver, agreement.clientId)))
       return TAKEN_OVER
     return await attachSession(front, connection, { agreement, connect, askedMs })
   } catch (error) {
-    // The client's own doing: no line in the log for each of its attempts.
-    if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return NO_NAME
-    if (error instanceof BrokerError && error.code === 'CANCELLED') return GONE
+    // Caused by the client, so not logged: it could fill the log by reconnecting.
+    if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return RESERVED_CLIENT_ID
+    if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
     front.log.warn(
       { err: error, tenant: connection.tenant, clientId: agreement.clientId },
       'Could not attach a session',
     )
-    return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session is not available now' }
+    return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session store is temporarily unavailable' }
   }
 }
 
-/** Waits until the older connection of the client id is gone wherever in the cluster it is; false where this is older. */
+/**
+ * Waits until any older connection with this client id is closed, on any node. Returns false if a newer connection
+ * exists.
+ */
 async function isLatest(
   front: FrontEnd,
   clients: ClusterClients,
   connection: Connection,
-  who: Control,
+  driver: Control,
   clientId: string,
 ): Promise<boolean> {
   if (connection.session.state === 'closed') return true
-  return clients.claim(connection.tenant, clientId, who, front.hlc.next(front.clock.now()))
+  return clients.claim(connection.tenant, clientId, driver, front.hlc.next(front.clock.now()))
 }
 
-async function judge(
+async function checkRedirectAndWill(
   front: FrontEnd,
   connection: Connection,
   agreement: Agreement,
@@ -127,22 +133,26 @@ async function judge(
   const { will } = connect
   if (will === null) return null
   if (!front.router.allowsTopic(tenant, will.topic, Buffer.byteLength(will.topic))) {
-    return { reasonCode: REASON.TOPIC_NAME_INVALID, reason: "The will's topic is longer or deeper than allowed" }
+    return { reasonCode: REASON.TOPIC_NAME_INVALID, reason: 'The will topic is too long or has too many levels' }
   }
   const { identity, settings } = connection.session
   const saysText = will.properties.payloadFormatIndicator === 1
   if (saysText && settings!.payloadFormatValidation && !isUtf8(will.payload)) {
-    return { reasonCode: REASON.PAYLOAD_FORMAT_INVALID, reason: "The will's payload is not UTF-8 as its format says" }
+    return {
+      reasonCode: REASON.PAYLOAD_FORMAT_INVALID,
+      reason: 'The will payload is not valid UTF-8, although its Payload Format Indicator is 1',
+    }
   }
   const { permissions } = identity!
   const allowed =
     !front.router.isReserved(tenant, will.topic) &&
     (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
-  if (allowed === null) return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is not available now' }
-  return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client may not publish its will' }
+  if (allowed === null)
+    return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is temporarily unavailable' }
+  return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'Not authorized to publish to the will topic' }
 }
 
-/** `askedMs`: since when the CONNECT has waited for other nodes, monotonic. */
+/** `askedMs` is the monotonic time at which the CONNECT began waiting for other nodes. */
 async function attachSession(
   front: FrontEnd,
   connection: Connection,
@@ -152,9 +162,9 @@ async function attachSession(
   const { identity, settings } = connection.session
   const willPending = () => pauseForWill(connection, key)
   if (!agreement.cleanStart && front.leftovers.isPending(key)) await front.leftovers.complete(key)
-  const needed = isKept(agreement, connect) || (await hasSession(front, key, agreement, willPending))
+  const needed = needsStoredSession(agreement, connect) || (await hasSession(front, key, agreement, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
-  if (connection.session.state === 'closed') return GONE
+  if (connection.session.state === 'closed') return CLIENT_LEFT
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
   const { persistentSessions, persistentSessionBytes } = connection.use.totals
   const isFull = agreement.expirySeconds > 0 && !(persistentSessions.hasRoom() && persistentSessionBytes.hasRoom())
@@ -175,10 +185,11 @@ async function attachSession(
       if (isSuspended) connection.block()
       else connection.unblock()
     },
-    // The client is to come again, here or elsewhere.
-    lost: () => void connection.control.leave(REASON.SERVER_SHUTTING_DOWN, 'This node cannot vouch for the session'),
+    // The lease was lost. The client should reconnect, to this node or another.
+    lost: () =>
+      void connection.control.leave(REASON.SERVER_SHUTTING_DOWN, 'This node lost its lease on the session: reconnect'),
   }
-  // Many may come before one of them is counted where it is stored.
+  // Reserve quota now: many clients may connect before the range reports the new session count.
   persistentSessions.claim(1)
   const leaving = new AbortController()
   connection.onLeft = leaving.abort.bind(leaving)
@@ -210,7 +221,7 @@ function pauseForWill(connection: Connection, key: InboxKey): void {
   void connection.front.inbox.whenWillPublished(key, WILL_MS).then(() => connection.unblock())
 }
 
-/** What was allowed when the client left may be denied by now. */
+/** Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. */
 async function keepAllowed(
   front: FrontEnd,
   connection: Connection,
@@ -225,8 +236,8 @@ async function keepAllowed(
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
-/** The inbox service is to know of it. */
-function isKept({ expirySeconds }: Agreement, { will }: Connect): boolean {
+/** Whether the session must be stored in the inbox service: it has an expiry interval or a will. */
+function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): boolean {
   return expirySeconds > 0 || will !== null
 }
 

@@ -2,7 +2,7 @@ import type { AuthRequest, ExtendedAuthResult } from '../../plugin/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 
-/** What a CONNECT tells whoever judges it. */
+/** Builds the request for the authenticator from a CONNECT packet. */
 export function toAuthRequest(packet: Connect, clientId: string, info: ConnectionInfo): AuthRequest {
   return {
     protocol: packet.version,
@@ -16,10 +16,13 @@ export function toAuthRequest(packet: Connect, clientId: string, info: Connectio
   }
 }
 
-/** Where a listener takes the tenant from certificates, a token or a webhook cannot make it another one. */
+/**
+ * Refuses an identity whose tenant differs from the tenant in the client certificate, so that a token or webhook cannot
+ * override it.
+ */
 export function judgeTenant(result: ExtendedAuthResult, { certificateTenant }: ConnectionInfo): ExtendedAuthResult {
   if (result.result !== 'accepted' || certificateTenant === null) return result
   if (result.identity.tenant === certificateTenant) return result
-  const reason = 'The certificate is not of the tenant that the client would belong to'
+  const reason = 'The client certificate belongs to a different tenant than the credentials'
   return { result: 'refused', reasonCode: REASON.NOT_AUTHORIZED, reason }
 }

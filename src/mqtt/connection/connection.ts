@@ -1,8 +1,8 @@
 /**
- * One client's connection: cuts bytes into packets, sends messages on their way, gives everything else to the session.
+ * One client connection. It splits the byte stream into packets, passes publishes to {@link Intake} and
+ * acknowledgements to {@link Outbound}, and hands all other packets to the session through {@link Control}.
  *
- * Hot path: the frame loop runs for every packet; publishes go to {@link Intake}, control packets the slow way through
- * {@link Control} (bench: `pairs`).
+ * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
@@ -44,13 +44,19 @@ import type { Traffic } from './traffic-counters.ts'
 import { hadDisconnected } from './unread-disconnect.ts'
 import { Output } from './write-buffer.ts'
 
-/** Packets between two looks at the clock. */
-const PACKETS_PER_LOOK = 64
+/** Packets parsed between two checks of the turn's time budget. */
+const PACKETS_PER_CHECK = 64
 
-/** Filters, PUBRELs and unawaited writes under way for a client, from which on it is read later: all share what takes them. */
+/**
+ * Maximum pending storage requests (filters, PUBRELs, unawaited writes) per client. Above it, reads pause, so one
+ * client cannot fill the shared proposal queue.
+ */
 const REQUESTS_MAX = 1_000
 
-/** Of the bytes that may wait for a client: what comes next may not find room. */
+/**
+ * A client counts as slow when its unsent output reaches this fraction of the limit, because the next message may be
+ * dropped.
+ */
 const SLOW_SHARE = 0.9
 
 /** Error codes with which a transport closes itself because of what the client sent. */
@@ -62,13 +68,15 @@ export class Connection implements Subscriber {
   version: ProtocolVersion = 4
   clientId = ''
   tenant = '' as TenantId
-  /** Of its tenant, once that is known. */
+  /** The tenant's traffic counters. A placeholder until the tenant is known. */
   traffic: Traffic
   use: TenantUse = NO_QUOTAS.of(this.tenant)
   readonly output: Output
-  /** Since it came, as are {@link lostMessages}. */
+  /** Bytes read since the connection was accepted. */
   readBytes = 0
-  /** Given up for this client, because it was too slow or they did not fit. */
+  /**
+   * Messages dropped for this client since it connected, for example because it was too slow or they were too large.
+   */
   lostMessages = 0
   clientPacketBytesMax = Number.POSITIVE_INFINITY
   readonly outputBytesMax: number
@@ -77,38 +85,38 @@ export class Connection implements Subscriber {
   readonly front: FrontEnd
   readonly session: Session
   readonly control: Control
-  /** It has published something that other nodes may get. */
+  /** True once the client has published a message that may be forwarded to other nodes. */
   publishedFar = false
   /** Set while the session is open. */
   outbound: Outbound | null = null
-  /** Subscriptions that the rules have taken away, and may give back. */
+  /** Subscriptions removed by an ACL change. They are restored if the ACL allows them again. */
   withdrawn: readonly Subscribed[] = []
-  /** Called once where it ends before it has its session. */
+  /** Called once if the connection closes while its session is still being attached. */
   onLeft: (() => void) | null = null
-  /** Set where it ends unread, with a will: see {@link hadDisconnected}. */
+  /** Set if the broker closes a connection that has a will while reads are paused. See {@link hadDisconnected}. */
   disconnected: Promise<boolean> | null = null
   readonly transport: Transport
   readonly #reader: FrameReader
-  #intake: Intake | null = null
+  #inbound: Intake | null = null
   #open = false
-  /** Reasons not to read on: an answer is awaited, or the turn is over. */
+  /** Number of outstanding {@link block} calls. Reads are paused while it is above 0. */
   #blocks = 0
   #parsing = false
   #subscribing = 0
   #requests = 0
   #requestsWait = false
-  /** Reasons for the client's publishes to wait: SUBSCRIBEs under way, and its rate. */
+  /** Number of reasons to hold back the client's publishes: pending SUBSCRIBEs and an exceeded publish rate. */
   #holds = 0
-  /** Null: the tenant sets no rate. */
-  #pace: Pace | null = null
-  #tooFast = false
+  /** Null if the tenant has no per-client rate limit. */
+  #rateLimiter: Pace | null = null
+  #overRate = false
   #metered = false
-  #pacedSink: PacedSink | null = null
-  /** True once the first byte came. */
-  #spoken = false
+  #throttledWriter: PacedSink | null = null
+  /** True once the first byte has arrived. */
+  #hasInput = false
   #publishWaits = false
   #slow = false
-  #isCut = false
+  #transportClosed = false
 
   constructor(front: FrontEnd, transport: Transport, info: ConnectionInfo) {
     this.front = front
@@ -119,26 +127,27 @@ export class Connection implements Subscriber {
     this.session = new Session(info.acceptedAtMs, front.limits)
     this.#reader = new FrameReader(front.limits.packetBytesMax)
     this.control = new Control(this, info)
-    // Not `x.y = () => {}`: V8 makes such a function among the old objects, and it would keep this one alive for minutes.
+    // Use `bind`, not `x.y = () => {}`: V8 allocates such a closure in the old generation, where it would keep this
+    // connection alive for minutes.
     transport.onData = this.#onData.bind(this)
     transport.onDrain = this.drained.bind(this)
     transport.onClose = this.#onClose.bind(this)
   }
 
-  /** Bytes of memory held for this client: input not handled yet, output not sent yet. */
+  /** Bytes buffered for this client: unprocessed input and unsent output. */
   get heldBytes(): number {
     return this.#reader.bufferedBytes + this.output.waitingBytes + (this.outbound?.queuedBytes ?? 0)
   }
 
   /**
-   * When the session must hear of the time, on the monotonic clock. What a client sends while it is not read cannot be
-   * heard: keep-alive then starts anew.
+   * Monotonic time at which the session needs its next tick. Keep-alive is not enforced while reads are paused, because
+   * the client's packets cannot be seen, and it restarts when they resume.
    */
   get deadlineMs(): number {
     return this.#open && this.#blocks > 0 ? this.session.identityUntilMs : this.session.deadlineMs
   }
 
-  /** The session is open: messages may flow. */
+  /** Called when the session has opened. Messages may flow from here on. */
   opened(outbound: Outbound): void {
     const agreement = this.session.agreement!
     this.traffic.connects++
@@ -148,12 +157,12 @@ export class Connection implements Subscriber {
     this.clientPacketBytesMax = agreement.clientPacketBytesMax
     this.individual = agreement.clientTopicAliasMax > 0
     this.#reader.setPacketBytesMax(agreement.packetBytesMax)
-    this.#intake = new Intake(this)
+    this.#inbound = new Intake(this)
     this.#open = true
     this.#setRates()
   }
 
-  /** The tenant's settings have changed. */
+  /** Applies changed tenant settings. */
   renewSettings(settings: TenantSettings): void {
     this.session.settings = settings
     if (!this.#open) return
@@ -161,29 +170,34 @@ export class Connection implements Subscriber {
     this.control.subscriptions?.settingsChanged?.()
   }
 
-  /** Publishes of an open session. */
+  /** The handler for incoming publishes. Only valid once the session is open. */
   get intake(): Intake {
-    return this.#intake!
+    return this.#inbound!
   }
 
-  /** The client has shown anew who it is. */
+  /** Applies the client's new permissions after re-authentication. */
   permissionsChanged(permissions: Permissions): void {
     this.intake.permissionsChanged(permissions)
     withdraw(this)
   }
 
-  /** Publishes that are not answered yet. */
+  /** Number of incoming publishes whose outcome is not known yet. */
   get unanswered(): number {
-    return this.#intake?.unanswered ?? 0
+    return this.#inbound?.unanswered ?? 0
   }
 
-  /** The transport took bytes. It may do so without a word, so this is called now and then as well. */
+  /**
+   * Called when the transport has sent buffered bytes. Also called periodically, because a transport may drain without
+   * an event.
+   */
   drained(): void {
     this.output.drained()
     this.control.drained()
   }
 
-  /** Tells once when the client has let its bound of bytes be reached, and again only after it took everything. */
+  /**
+   * Emits `client.slow` when unsent output nears its limit. It is not emitted again until the output has fully drained.
+   */
   noteUnsent(): void {
     const { unsentBytes } = this.output
     if (unsentBytes === 0) this.#slow = false
@@ -193,7 +207,7 @@ export class Connection implements Subscriber {
     }
   }
 
-  /** No packet is handled from here on. */
+  /** Marks the connection as closed. No packet is handled after this. */
   closed(): void {
     if (this.#open) {
       this.traffic.connections--
@@ -208,19 +222,19 @@ export class Connection implements Subscriber {
     if (unfinished.length > 0) this.front.defer(() => passOn(this, unfinished))
   }
 
-  /** Sends what was written so far, and ends the transport. With `keepOpen` the caller ends it later. */
+  /** Flushes the output and closes the transport. With `keepOpen` the caller closes it later. */
   finish(keepOpen: boolean): void {
     this.output.flushAll()
-    this.#pacedSink?.release()
+    this.#throttledWriter?.release()
     // Pausing also delays the close that would follow the client's own.
     if (keepOpen) return this.transport.pause()
     this.transport.end()
     const isUnread = this.#open && this.#blocks > 0 && !this.#parsing
     if (isUnread && this.control.willDelaySeconds !== null)
-      this.disconnected = hadDisconnected(this, this.#reader, this.#isCut)
+      this.disconnected = hadDisconnected(this, this.#reader, this.#transportClosed)
   }
 
-  /** Stops reading until {@link unblock}: an answer must come first. */
+  /** Pauses reads until the matching {@link unblock}. Calls nest. */
   block(): void {
     if (this.#blocks++ === 0) this.transport.pause()
   }
@@ -232,7 +246,9 @@ export class Connection implements Subscriber {
     if (!this.#parsing) this.#parse()
   }
 
-  /** A SUBSCRIBE is under way: the client's own publishes wait for it, so that they find its subscriptions. */
+  /**
+   * Registers a pending SUBSCRIBE. The client's own publishes wait for it, so that they match the new subscriptions.
+   */
   subscribeBegan(filters: number): void {
     this.#subscribing++
     this.#holds++
@@ -262,7 +278,7 @@ export class Connection implements Subscriber {
     this.unblock()
   }
 
-  /** True while nothing is read: its silence is ours. */
+  /** True while the broker has paused reads, so the client must not be blamed for being silent. */
   get blocked(): boolean {
     return this.#blocks > 0
   }
@@ -271,7 +287,7 @@ export class Connection implements Subscriber {
     return !this.#open
   }
 
-  /** The turn gives time again. */
+  /** Called by the read scheduler when this connection may parse again. */
   resume(): void {
     this.unblock()
   }
@@ -306,14 +322,15 @@ export class Connection implements Subscriber {
     const nowMs = this.front.clock.monotonic()
     this.session.heardAtMs = nowMs
     const { lease } = this.front.inbox
-    // This process may have stood still: whoever must not act any more is closed first.
+    // The process may have stalled past its lease. Close the connections that depend on the lease before handling
+    // input.
     if (nowMs >= lease.untilMs) lease.look(nowMs)
-    if (!this.#spoken && !this.#mayBeConnect(chunk)) return
+    if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
     if (this.#blocks > 0) return this.#reader.retain()
     const { turn } = this.front
     turn.begin()
-    // A CONNECT costs as much as dozens of messages, and they come in storms.
+    // A CONNECT costs as much as dozens of messages and CONNECTs come in bursts, so they are scheduled separately.
     if (this.#open ? turn.congested : turn.crowded(nowMs)) {
       this.#reader.retain()
       this.block()
@@ -324,17 +341,20 @@ export class Connection implements Subscriber {
   }
 
   #onClose(error: NodeJS.ErrnoException | null): void {
-    this.#isCut = true
+    this.#transportClosed = true
     const code = String(error?.code)
     if (!TRANSPORT_VIOLATION.test(code)) return this.control.end({ type: 'closed' })
     this.control.end({ type: 'closed', violation: `The client sent invalid WebSocket or TLS data: ${code}` })
   }
 
-  /** Whoever does not begin with a CONNECT speaks something else, such as HTTP, and waits for no packet to end. */
+  /**
+   * Checks the first byte. A peer that speaks another protocol, such as HTTP, is rejected without waiting for a
+   * complete packet.
+   */
   #mayBeConnect(chunk: Buffer): boolean {
-    this.#spoken = true
+    this.#hasInput = true
     if (chunk.length === 0 || chunk[0]! >> 4 === PACKET.CONNECT) return true
-    this.fail(REASON.PROTOCOL_ERROR, 'The first packet is no CONNECT') // [MQTT-3.1.0-1]
+    this.fail(REASON.PROTOCOL_ERROR, 'The first packet must be CONNECT') // [MQTT-3.1.0-1]
     return false
   }
 
@@ -346,7 +366,7 @@ export class Connection implements Subscriber {
     let count = 0
     let others = 0
     let noted = 0
-    let look = this.#glance(0)
+    let nextCheck = this.#chargeRate(0)
     for (;;) {
       if (this.#blocks > 0) break
       const status = reader.next()
@@ -356,47 +376,47 @@ export class Connection implements Subscriber {
       }
       if (reader.first >> 4 === PACKET.PUBLISH && this.#open) {
         if ((this.#holds > 0 || this.use.slowed) && this.#mustWait(reader)) break
-        this.#intake!.onPublish(reader)
+        this.#inbound!.onPublish(reader)
       } else {
         this.#onOther(reader)
         others++
       }
-      if (++count < look) continue
+      if (++count < nextCheck) continue
       if (turn.exhausted() && reader.pending()) {
         this.block()
         turn.later(this)
       }
-      look = count + this.#glance(count - others - noted)
+      nextCheck = count + this.#chargeRate(count - others - noted)
       noted = count - others
     }
-    this.#glance(count - others - noted)
+    this.#chargeRate(count - others - noted)
     this.#parsing = false
-    this.#intake?.endRun()
+    this.#inbound?.endRun()
     if (this.#blocks > 0) reader.retain()
     this.front.flush.relieve()
   }
 
-  /** Notes how many publishes were handled; returns the packets until the next look at the clock. */
-  #glance(publishes: number): number {
-    if (this.#pace === null) return PACKETS_PER_LOOK
-    const left = this.#pace.published(publishes)
-    if (left >= 1) return Math.min(PACKETS_PER_LOOK, left)
-    if (!this.#tooFast) this.#holds++
-    this.#tooFast = true
+  /** Charges `publishes` to the rate limit. Returns how many packets may be parsed before the next check. */
+  #chargeRate(publishes: number): number {
+    if (this.#rateLimiter === null) return PACKETS_PER_CHECK
+    const left = this.#rateLimiter.published(publishes)
+    if (left >= 1) return Math.min(PACKETS_PER_CHECK, left)
+    if (!this.#overRate) this.#holds++
+    this.#overRate = true
     return 1
   }
 
-  /** True where the PUBLISH at hand is not for now, nor all that is behind it. */
+  /** Returns true if parsing must stop at the current PUBLISH, because of a pending SUBSCRIBE or a rate limit. */
   #mustWait(reader: FrameReader): boolean {
-    if (this.#tooFast && (this.#pace === null || this.#pace.published(0) >= 1)) {
-      this.#tooFast = false
+    if (this.#overRate && (this.#rateLimiter === null || this.#rateLimiter.published(0) >= 1)) {
+      this.#overRate = false
       this.#holds--
     }
     if (this.#subscribing > 0) {
       this.#publishWaits = true
       this.block()
-    } else if (this.#tooFast) {
-      if (this.#pace!.exceeded()) return true
+    } else if (this.#overRate) {
+      if (this.#rateLimiter!.exceeded()) return true
     } else if (this.use.slowed) {
       this.block()
       this.use.hold(this)
@@ -405,20 +425,23 @@ export class Connection implements Subscriber {
     return true
   }
 
-  /** What is not limited costs nothing: neither a look at each packet nor one at each read or write. */
+  /**
+   * Installs rate limiters only for the limits that are set, so an unlimited client pays nothing per packet, read or
+   * write.
+   */
   #setRates(): void {
     const { transport, output, front } = this
     const settings = this.session.settings!
     const { publishesPerSecondMax, readBytesPerSecondMax, writtenBytesPerSecondMax } = settings
-    this.#pace = publishesPerSecondMax + readBytesPerSecondMax === 0 ? null : new Pace(this, settings)
+    this.#rateLimiter = publishesPerSecondMax + readBytesPerSecondMax === 0 ? null : new Pace(this, settings)
     this.#meterInput(readBytesPerSecondMax > 0)
-    if (writtenBytesPerSecondMax === 0 && this.#pacedSink === null) return
-    this.#pacedSink?.release()
-    this.#pacedSink =
+    if (writtenBytesPerSecondMax === 0 && this.#throttledWriter === null) return
+    this.#throttledWriter?.release()
+    this.#throttledWriter =
       writtenBytesPerSecondMax === 0
         ? null
         : new PacedSink(transport, writtenBytesPerSecondMax, front.clock, () => this.drained())
-    output.sink = this.#pacedSink ?? transport
+    output.sink = this.#throttledWriter ?? transport
   }
 
   #meterInput(metered: boolean): void {
@@ -426,17 +449,17 @@ export class Connection implements Subscriber {
     this.#metered = metered
     const takeMetered = (chunk: Buffer) => {
       this.#onData(chunk)
-      this.#pace?.read(chunk.length)
+      this.#rateLimiter?.read(chunk.length)
     }
     this.transport.onData = metered ? takeMetered : this.#onData.bind(this)
   }
 
   #onOther(reader: FrameReader): void {
-    this.#intake?.endRun()
+    this.#inbound?.endRun()
     const type = reader.first >> 4
     if (this.#open) {
       if (type >= PACKET.PUBACK && type <= PACKET.PUBCOMP) return this.#onAck(reader)
-      // A length in more bytes than needed is for the decoder to refuse [MQTT-1.5.5-1].
+      // A PINGREQ with an overlong length encoding goes to the decoder, which rejects it [MQTT-1.5.5-1].
       if (reader.body - reader.start === 2 && isPingreq(reader.first, reader.body, reader.end)) {
         this.front.events.report('client.pinged', this.tenant, this.clientId, 0, {})
         const at = this.output.reserve(2)
@@ -452,7 +475,7 @@ export class Connection implements Subscriber {
 
   #onAck(reader: FrameReader): void {
     const failure = parseAck(ackView, reader.buffer, reader.first, reader.body, reader.end, this.version)
-    if (failure !== 0) return this.fail(failure, 'An acknowledgement is malformed')
+    if (failure !== 0) return this.fail(failure, 'Malformed acknowledgement packet')
     const { type, packetId } = ackView
     const failed = ackView.reasonCode >= 0x80
     const outbound = this.outbound!
@@ -461,37 +484,41 @@ export class Connection implements Subscriber {
       const reason = `${packetName(type)} for packet id ${packetId}, which awaits ${packetName(expected)}`
       return this.fail(REASON.PROTOCOL_ERROR, reason)
     }
-    if (this.front.events.messages || failed) this.#tellAck()
+    if (this.front.events.messages || failed) this.#reportAck()
     if (type === PACKET.PUBACK) outbound.onPuback(packetId)
     else if (type === PACKET.PUBCOMP) outbound.onPubcomp(packetId)
     else if (type === PACKET.PUBREC) {
-      // [MQTT-4.3.3-4]: an unknown PUBREC is answered, so that the exchange ends at the client too.
+      // [MQTT-4.3.3-4]: an unknown PUBREC still gets a PUBREL, so that the client can finish the exchange.
       const unknown = !outbound.onPubrec(packetId, failed) && !failed
       if (unknown) this.writeAck(PACKET.PUBREL, packetId, REASON.PACKET_IDENTIFIER_NOT_FOUND)
     } else if (this.control.persistent) {
-      this.#intake!.released(packetId)
+      this.#inbound!.released(packetId)
       this.control.releaseQos2(packetId)
     } else {
-      const known = this.#intake!.released(packetId)
+      const known = this.#inbound!.released(packetId)
       this.writeAck(PACKET.PUBCOMP, packetId, known ? 0 : REASON.PACKET_IDENTIFIER_NOT_FOUND)
     }
   }
 
-  #tellAck(): void {
+  #reportAck(): void {
     const { type, packetId, reasonCode } = ackView
     if (type === PACKET.PUBREL) return
     const received = type === PACKET.PUBREC ? 'deliver.received' : 'deliver.acknowledged'
-    const word = reasonCode >= 0x80 ? 'deliver.refused' : received
-    this.front.events.report(word, this.tenant, this.clientId, reasonCode, { packetId })
+    const eventType = reasonCode >= 0x80 ? 'deliver.refused' : received
+    this.front.events.report(eventType, this.tenant, this.clientId, reasonCode, { packetId })
   }
 
-  /** The answer to a publish, in its turn. */
+  /** Writes the PUBACK or PUBREC for a publish. Called in publish order. */
   writeAnswer(type: number, packetId: number, reasonCode: number): void {
     if (this.session.state === 'closed') return this.control.answered()
     if (this.version < 5 && reasonCode >= 0x80 && reasonCode !== REASON.NOT_AUTHORIZED) {
-      // 3.x cannot say no: without its answer the client sends again after it has connected again.
+      // MQTT 3.x has no negative acknowledgement. Close instead, so that the client retransmits after it reconnects.
       const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
-      return this.control.end({ type: 'end', reasonCode: cause, reason: 'A publish was not accepted' })
+      return this.control.end({
+        type: 'end',
+        reasonCode: cause,
+        reason: 'A publish failed, and MQTT 3.x has no negative acknowledgement',
+      })
     }
     this.writeAck(type, packetId, reasonCode)
     this.control.answered()
@@ -503,7 +530,10 @@ export class Connection implements Subscriber {
     this.output.shrink(at + ACK_BYTES_MAX - end)
   }
 
-  /** Judges a frame that is incomplete or that the reader rejected. An invalid first byte takes precedence over its length. */
+  /**
+   * Checks a frame that is incomplete or that the reader rejected. An invalid first byte takes precedence over an
+   * invalid length.
+   */
   #checkUnfinished(status: FrameStatus): void {
     const reader = this.#reader
     const first = status === FRAME_MORE ? reader.incompleteFirst : reader.first
@@ -516,9 +546,9 @@ export class Connection implements Subscriber {
     this.fail(REASON.PACKET_TOO_LARGE, `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`)
   }
 
-  /** The client broke a rule. */
+  /** Closes the connection because the client violated the protocol or a limit. */
   fail(reasonCode: number, reason: string): void {
-    this.#intake?.endRun()
+    this.#inbound?.endRun()
     this.front.counters.malformed++
     this.control.end({ type: 'end', reasonCode, reason })
   }

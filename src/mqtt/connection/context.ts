@@ -22,7 +22,7 @@ import type { Turn } from './read-scheduler.ts'
 import type { Control } from './session-driver.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
-/** What all connections of a node share. */
+/** The services and state that all connections of a node share. */
 export interface FrontEnd {
   router: Router
   table: LocalTable
@@ -32,11 +32,11 @@ export interface FrontEnd {
   routes: SessionRoutes
   leftovers: Leftovers
   registry: Registry<Control>
-  /** Connections of the other nodes; left out where this one is alone. */
+  /** The cluster-wide client registry. Absent on a single node. */
   clients?: ClusterClients
   auth: AuthGate
   balancer: BalancerPlugin
-  /** Left out: what clients publish goes on as it came. */
+  /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */
   userProperties?: UserPropertiesPlugin | null
   flapping: FlapGuard
   settings: SettingsSource
@@ -50,25 +50,25 @@ export interface FrontEnd {
   log: Logger
   node: string
   limits: ConnectionLimits
-  /** A client id that nobody uses. */
+  /** Generates a unique client id for a client that sent an empty one. */
   assignClientId(): string
-  /** Names an attachment; never given twice, not after a restart either. */
+  /** Generates the id of a session attachment. Ids are never reused, even after a restart. */
   nextConnectionId(): string
   defer(callback: () => void): void
-  /** True once the node closes its connections. */
+  /** True once the node is shutting down. */
   stopping(): boolean
-  /** Why one more connection is not taken now; null where it is. */
+  /** Admission control: returns why this connection must be refused, or null to accept it. */
   refuses(tenant: TenantId, clientId: string): AttachRefusal | null
 }
 
 export interface ConnectionLimits {
-  /** Largest packet before the tenant is known. */
+  /** Maximum packet size that applies until the tenant is known. */
   packetBytesMax: number
   connectTimeoutMs: number
-  /** Bytes that may wait for one client. */
+  /** Maximum bytes of unsent output per client. */
   outputBytesMax: number
-  /** Publishes of QoS 1 and 2 of a 3.x client that may be under way before it is read no further. */
+  /** Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads from it pause. */
   inFlight3Max: number
-  /** Payload bytes of a client's publishes that may await their answers; a single one may be larger. */
+  /** Maximum payload bytes of a client's unacknowledged publishes. A single publish may exceed it. */
   inFlightBytesMax: number
 }

@@ -2,18 +2,18 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { endedWord, refusedWord } from './disconnect-reasons.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
-/** The front end's figures: plain fields, counted in place, read at scrape. Messages are the sums of all tenants. */
+/** Node-wide MQTT metrics, kept as plain fields and read at scrape time. Message counts are sums over all tenants. */
 export class Counters implements MetricSource {
   readonly dropped = { 'slow-consumer': 0, 'too-large': 0, 'queue-full': 0, expired: 0, quota: 0 }
   malformed = 0
   takeovers = 0
   keepAliveTimeouts = 0
-  /** Payloads of publishes of QoS 1 and 2 whose outcome is not known yet. */
+  /** Payload bytes of QoS 1 and 2 publishes whose outcome is not known yet. */
   unansweredBytes = 0
   turnDeferrals: () => number = () => 0
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
-  /** By the words of the event catalogue. */
+  /** Counts by reason, using the reason names of the event catalogue. */
   readonly #refused = new Map<string, number>()
   readonly #disconnected = new Map<string, number>()
 
@@ -36,41 +36,49 @@ export class Counters implements MetricSource {
     const opened = traffic.sum((each) => each.connects)
     sink.counter('flockmq_mqtt_connections_opened_total', 'Accepted CONNECTs', opened)
     for (const [reason, value] of this.#refused) {
-      sink.counter('flockmq_mqtt_connections_refused_total', 'Refused or failed CONNECTs', value, { reason })
+      sink.counter('flockmq_mqtt_connections_refused_total', 'CONNECTs that were refused or failed', value, { reason })
     }
     for (const [reason, value] of this.#disconnected) {
-      sink.counter('flockmq_mqtt_disconnects_total', 'Accepted connections that ended', value, { reason })
+      sink.counter('flockmq_mqtt_disconnects_total', 'Disconnects of accepted connections', value, { reason })
     }
     for (let qos = 0; qos < 3; qos++) {
       const labels = { qos: String(qos) }
       const received = traffic.sum((each) => each.received[qos]!)
-      sink.counter('flockmq_mqtt_publish_received_total', 'PUBLISH packets of clients', received, labels)
+      sink.counter('flockmq_mqtt_publish_received_total', 'PUBLISH packets received from clients', received, labels)
       const sent = traffic.sum((each) => each.sent[qos]!)
-      sink.counter('flockmq_mqtt_publish_sent_total', 'PUBLISH packets to clients', sent, labels)
+      sink.counter('flockmq_mqtt_publish_sent_total', 'PUBLISH packets sent to clients', sent, labels)
     }
     const read = traffic.sum((each) => each.bytesRead)
     sink.counter('flockmq_mqtt_received_bytes_total', 'Bytes read from clients', read)
     const written = traffic.sum((each) => each.bytesWritten)
     sink.counter('flockmq_mqtt_sent_bytes_total', 'Bytes written to clients', written)
     const answers = traffic.merged((each) => each.answers)
-    sink.histogram('flockmq_mqtt_answer_seconds', 'From a PUBLISH of QoS 1 or 2 until it could be answered', answers)
+    sink.histogram(
+      'flockmq_mqtt_answer_seconds',
+      'Time from receiving a QoS 1 or 2 PUBLISH until its PUBACK or PUBREC is ready',
+      answers,
+    )
     const acknowledgements = traffic.merged((each) => each.acknowledgements)
-    const unanswered = 'Payloads of publishes that clients await an answer for'
-    sink.gauge('flockmq_mqtt_unanswered_bytes', unanswered, this.unansweredBytes)
-    const took = 'From a PUBLISH of QoS 1 or 2 until its client acknowledged it, of one message a connection at a time'
-    sink.histogram('flockmq_mqtt_acknowledgement_seconds', took, acknowledgements)
+    const unacknowledgedHelp = 'Payload bytes of received publishes that are not acknowledged yet'
+    sink.gauge('flockmq_mqtt_unanswered_bytes', unacknowledgedHelp, this.unansweredBytes)
+    const latencyHelp = 'Time from sending a QoS 1 or 2 PUBLISH until the client acknowledges it (sampled)'
+    sink.histogram('flockmq_mqtt_acknowledgement_seconds', latencyHelp, acknowledgements)
     this.#collectLosses(sink)
-    sink.counter('flockmq_mqtt_turn_deferrals_total', 'Reads put off to a later turn', this.turnDeferrals())
-    sink.gauge('flockmq_mqtt_transient_subscriptions', 'Subscriptions that end with a connection', this.subscriptions())
+    sink.counter('flockmq_mqtt_turn_deferrals_total', 'Reads deferred to a later event loop turn', this.turnDeferrals())
+    sink.gauge('flockmq_mqtt_transient_subscriptions', 'Subscriptions of clean sessions', this.subscriptions())
   }
 
   #collectLosses(sink: MetricSink): void {
     for (const [reason, value] of Object.entries(this.dropped)) {
-      sink.counter('flockmq_mqtt_dropped_total', 'Messages that were not delivered', value, { reason })
+      sink.counter('flockmq_mqtt_dropped_total', 'Messages dropped instead of delivered', value, { reason })
     }
     sink.counter('flockmq_mqtt_malformed_total', 'Connections closed for a malformed packet', this.malformed)
-    sink.counter('flockmq_mqtt_takeovers_total', 'Connections closed by a newer one', this.takeovers)
-    sink.counter('flockmq_mqtt_keep_alive_timeouts_total', 'Connections closed in silence', this.keepAliveTimeouts)
+    sink.counter('flockmq_mqtt_takeovers_total', 'Connections closed by a session takeover', this.takeovers)
+    sink.counter(
+      'flockmq_mqtt_keep_alive_timeouts_total',
+      'Connections closed by a keep-alive timeout',
+      this.keepAliveTimeouts,
+    )
   }
 }
 

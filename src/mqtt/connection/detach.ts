@@ -6,7 +6,10 @@ import type { Connection } from './connection.ts'
 
 type Close = Extract<Effect, { type: 'close' }>
 
-/** Gives the session of a connection that has ended back to the inbox service, with its will. Never rejects. */
+/**
+ * Detaches a closed connection from its stored session, and tells the inbox service whether to discard the will. Never
+ * rejects.
+ */
 export async function detach(connection: Connection, owner: Owner, effect: Close): Promise<void> {
   const { front, outbound } = connection
   const { expirySeconds, discardWill } = effect.detach
@@ -20,19 +23,19 @@ export async function detach(connection: Connection, owner: Owner, effect: Close
       sentUpTo: outbound?.sentUpTo ?? 0,
     })
   } catch (error) {
-    if (error instanceof BrokerError && error.code === 'CONFLICT') return // somebody else owns the session by now
+    if (error instanceof BrokerError && error.code === 'CONFLICT') return // another connection owns the session by now
     front.log.warn({ err: error, tenant: owner.tenant, inbox: owner.inbox }, 'Could not detach a session')
   }
 }
 
-/** This node ended the connection for reasons of its own, and the tenant wants no will for that. */
+/** True if the broker closed the connection for a shutdown or redirect, and the tenant has `willOnShutdown` off. */
 function isExpectedBack({ front, session }: Connection, reasonCode: number): boolean {
   const ours = reasonCode === REASON.SERVER_SHUTTING_DOWN && front.stopping()
   const moved = ours || reasonCode === REASON.USE_ANOTHER_SERVER
   return moved && session.settings?.willOnShutdown === false
 }
 
-/** It was allowed at CONNECT, which may be long ago. */
+/** Checks the will against the ACL again, because permissions may have changed since CONNECT. Reports a denial. */
 function isWillDenied({ control, session, front, tenant, clientId }: Connection): boolean {
   const { permissions } = session.identity!
   if (control.will === null) return false

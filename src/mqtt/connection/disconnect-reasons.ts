@@ -4,7 +4,7 @@ import { REASON } from '../codec/index.ts'
 type Refused = EventDetail<'client.refused'>['reason']
 type Ended = EventDetail<'client.disconnected'>['reason']
 
-/** The event catalogue's words for both, by MQTT 5 reason code. */
+/** Event reasons shared by `client.refused` and `client.disconnected`, by MQTT 5 reason code. */
 const COMMON = [
   [REASON.UNSPECIFIED_ERROR, 'connection-lost'],
   [REASON.MALFORMED_PACKET, 'malformed'],
@@ -33,7 +33,7 @@ const REFUSED: ReadonlyMap<number, Refused> = new Map<number, Refused>([
   [REASON.BAD_AUTHENTICATION_METHOD, 'auth-method'],
   [REASON.KEEP_ALIVE_TIMEOUT, 'timeout'],
   [REASON.CONNECTION_RATE_EXCEEDED, 'quota'],
-  // Only a will has a topic before the CONNACK, or a payload.
+  // Before CONNACK, an invalid topic or payload can only be that of the will.
   [REASON.TOPIC_NAME_INVALID, 'will-invalid'],
   [REASON.PAYLOAD_FORMAT_INVALID, 'will-invalid'],
 ])

@@ -9,7 +9,7 @@ import { isTemporaryReason } from '../session/refusals.ts'
 import type { Connection } from './connection.ts'
 import { endedWord, refusedWord } from './disconnect-reasons.ts'
 
-/** What is told of one connection's life, to whoever listens. */
+/** Emits the events of one connection to the event bus. */
 export class Reports {
   readonly #connection: Connection
   readonly #info: ConnectionInfo
@@ -35,7 +35,7 @@ export class Reports {
     front.events.report('client.authenticated-again', tenant, clientId, 0, this.#describe(identity, version))
   }
 
-  /** The CONNECT had not been accepted. */
+  /** Reports a connection that ended before its CONNECT was accepted. */
   refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
     const { tenant, session, front } = this.#connection
     const { reasonCode, initiator } = effect
@@ -45,15 +45,15 @@ export class Reports {
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && initiator === 'network'
     front.events.report('client.refused', tenant, clientId, reasonCode, {
-      ...this.#place(version),
+      ...this.#endpoint(version),
       ...this.#login(),
       reason: aborted ? 'auth-aborted' : word,
       initiator,
-      message: told(effect.reason, reasonCode),
+      message: withReasonName(effect.reason, reasonCode),
     })
   }
 
-  /** An accepted connection ended. */
+  /** Reports the end of an accepted connection, and counts it towards flapping detection. */
   ended(version: ProtocolVersion, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
     const { tenant, clientId, session, front, control } = this.#connection
     const { reasonCode, initiator } = effect
@@ -69,11 +69,11 @@ export class Reports {
         ...this.#describe(session.identity!, version),
         reason: initiator === 'broker' ? brokerReason(endedWord(reasonCode)) : REASON_BY_INITIATOR[initiator],
         initiator,
-        message: told(effect.reason, reasonCode),
+        message: withReasonName(effect.reason, reasonCode),
         connectedMs: Math.round(front.clock.monotonic() - openedAtMs),
       })
     }
-    // What the inbox service holds ends there.
+    // For a stored session, the inbox service emits `session.stopped` when the session ends.
     if (control.owner === null && front.events.enabled('session.stopped')) {
       front.events.report('session.stopped', tenant, clientId, 0, { reason: 'disconnected' })
     }
@@ -94,7 +94,7 @@ export class Reports {
         const reasonCode = refusal === REASON.MESSAGE_RATE_TOO_HIGH ? REASON.QUOTA_EXCEEDED : refusal
         events.report('subscribe.failed', tenant, clientId, reasonCode, {
           ...detail,
-          reason: subscribeWord(reasonCode),
+          reason: subscribeFailureReason(reasonCode),
         })
       }
     }
@@ -106,7 +106,7 @@ export class Reports {
     for (const filter of filters) front.events.report('unsubscribe.acknowledged', tenant, clientId, 0, { filter })
   }
 
-  /** The outcome of a publish is known. Called where it failed, or somebody listens to what each message causes. */
+  /** Reports the outcome of a publish. Called only if it failed or if per-message events have a listener. */
   published({ topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
     const { front, tenant, clientId, session } = this.#connection
     const { events } = front
@@ -139,10 +139,10 @@ export class Reports {
   }
 
   #describe(identity: Identity, protocol: ProtocolVersion) {
-    return { ...this.#place(protocol), user: identity.user }
+    return { ...this.#endpoint(protocol), user: identity.user }
   }
 
-  #place(protocol: ProtocolVersion) {
+  #endpoint(protocol: ProtocolVersion) {
     const { remoteAddress, listener } = this.#info
     return { address: remoteAddress, listener, protocol }
   }
@@ -151,7 +151,7 @@ export class Reports {
 export interface PublishedMessage {
   topic: string
   qos: number
-  /** Of the payload. */
+  /** Payload size. */
   bytes: number
 }
 
@@ -168,13 +168,13 @@ function withoutToken(username: string): string {
   return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }
 
-/** The name of the code says more, unless it is the reason itself. */
-function told(reason: string, reasonCode: number): string {
+/** Appends the name of the reason code to the reason text, unless the two are the same. */
+function withReasonName(reason: string, reasonCode: number): string {
   const name = reasonName(reasonCode)
   return reason === name ? reason : `${reason} (${name})`
 }
 
-function subscribeWord(refusal: number): EventDetail<'subscribe.failed'>['reason'] {
+function subscribeFailureReason(refusal: number): EventDetail<'subscribe.failed'>['reason'] {
   switch (refusal) {
     case REASON.TOPIC_FILTER_INVALID:
       return 'filter-invalid'

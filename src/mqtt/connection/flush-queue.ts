@@ -1,18 +1,21 @@
 import type { Output } from './write-buffer.ts'
 
-/** Bytes gathered over all connections before they are written within the turn. */
-const GATHERED_BYTES_MAX = 32 * 1024 * 1024
-/** Reads of one turn up to which the loop counts as quiet: then latency wins over batching. */
+/** When all write buffers together exceed this size, they are flushed without waiting for the end of the turn. */
+const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
+/** With at most this many reads per turn the event loop counts as idle, and low latency is preferred to batching. */
 const QUIET_READS = 3
 
 /**
- * Outputs that have something to write. In a busy loop they are written once a turn, after every readable socket was
- * read, so that packets from many publishers share a write; in a quiet one at the end of the read itself.
+ * The write buffers that have pending output. Under load they are flushed once per event loop turn, after all readable
+ * sockets were read, so that packets from many publishers share one write. Under low load they are flushed at the end
+ * of each read.
  */
 export class FlushQueue {
-  /** Bytes that all outputs hold: kept by them. */
+  /** Total bytes in all write buffers. The buffers keep it up to date. */
   pendingBytes = 0
-  /** Null: none. An empty array would take room for 17 with the first, and in a quiet loop there is no second. */
+  /**
+   * Allocated lazily: V8 grows an empty array to 17 slots on the first push, and under low load only one slot is used.
+   */
   #dirty: Output[] | null = null
   #scheduled = false
   #reads = 0
@@ -21,7 +24,7 @@ export class FlushQueue {
   readonly #defer: (callback: () => void) => void
   readonly #onTurn = () => this.#turn()
 
-  /** @param defer runs a callback after the reads of this turn: `setImmediate` */
+  /** @param defer runs a callback after the reads of this turn, like `setImmediate` */
   constructor(defer: (callback: () => void) => void) {
     this.#defer = defer
   }
@@ -33,19 +36,19 @@ export class FlushQueue {
     if (!this.#scheduled) this.#schedule()
   }
 
-  /** A connection handled one read. */
+  /** Called after a connection has handled one read. */
   readEnded(): void {
     this.#reads++
     if (!this.#counting) {
       this.#counting = true
       if (!this.#scheduled) this.#schedule()
     }
-    if (this.#quiet || this.pendingBytes > GATHERED_BYTES_MAX) this.flush()
+    if (this.#quiet || this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
   }
 
-  /** Called while much is produced within one read. */
+  /** Flushes early if a single read has produced too much output. */
   relieve(): void {
-    if (this.pendingBytes > GATHERED_BYTES_MAX) this.flush()
+    if (this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
   }
 
   flush(): void {

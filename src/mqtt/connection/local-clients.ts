@@ -1,21 +1,21 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Slot } from '../../base/slot-list.ts'
 
-/** A connection as the registry sees it. */
+/** The part of a connection that the registry needs. */
 export interface Registered {
-  /** Ends the connection because another one came for its client id. Resolves once its session is given up. */
+  /** Closes the connection because a newer one has the same client id. Resolves once its session is detached. */
   takeOver(): Promise<void>
 }
 
 /**
- * Who is connected here, by tenant and client id: at most one connection each. A newcomer takes the place at once, so
- * that of several the last wins, and waits until the one before has given its session up.
+ * The clients connected to this node, with at most one connection per tenant and client id. A new connection replaces
+ * the entry immediately, so the last of several wins, and then waits until the previous one has detached its session.
  */
 export class Registry<Who extends Registered = Registered> {
   readonly #tenants = new Map<TenantId, Map<string, Slot<Who>>>()
   readonly #counted: (tenant: TenantId, connections: number) => void
 
-  /** @param counted told whenever a tenant has more or fewer connections */
+  /** @param counted called whenever a tenant's connection count changes */
   constructor(counted: (tenant: TenantId, connections: number) => void = () => {}) {
     this.#counted = counted
   }
@@ -24,23 +24,25 @@ export class Registry<Who extends Registered = Registered> {
     return this.#tenants.get(tenant)?.get(clientId)?.item ?? undefined
   }
 
-  /** Connections of a tenant. */
+  /** Number of connections of a tenant. */
   count(tenant: TenantId): number {
     return this.#tenants.get(tenant)?.size ?? 0
   }
 
-  /** Client ids of a tenant, in no order; may be gone through while they change. */
+  /** A tenant's client ids, unordered. Safe to iterate while clients connect and disconnect. */
   clients(tenant: TenantId): Iterable<string> {
     return this.#tenants.get(tenant)?.keys() ?? []
   }
 
-  /** Those with connections. */
+  /** The tenants that have at least one connection. */
   tenants(): Iterable<TenantId> {
     return this.#tenants.keys()
   }
 
-  /** Takes the place; resolves true when the connection before is gone, null at once where there was none. */
-  claim(tenant: TenantId, clientId: string, who: Who): Promise<void> | null {
+  /**
+   * Registers a connection. Returns a promise for the takeover of the previous connection, or null if there was none.
+   */
+  claim(tenant: TenantId, clientId: string, connection: Who): Promise<void> | null {
     let clients = this.#tenants.get(tenant)
     if (clients === undefined) {
       clients = new Map()
@@ -48,19 +50,19 @@ export class Registry<Who extends Registered = Registered> {
     }
     const slot = clients.get(clientId)
     if (slot === undefined) {
-      clients.set(clientId, { item: who })
+      clients.set(clientId, { item: connection })
       this.#counted(tenant, clients.size)
       return null
     }
-    const before = slot.item!
-    slot.item = who
-    return before === who ? null : before.takeOver()
+    const previous = slot.item!
+    slot.item = connection
+    return previous === connection ? null : previous.takeOver()
   }
 
-  release(tenant: TenantId, clientId: string, who: Who): void {
+  release(tenant: TenantId, clientId: string, connection: Who): void {
     const clients = this.#tenants.get(tenant)
     const slot = clients?.get(clientId)
-    if (clients === undefined || slot?.item !== who) return
+    if (clients === undefined || slot?.item !== connection) return
     slot.item = null
     clients.delete(clientId)
     if (clients.size === 0) this.#tenants.delete(tenant)

@@ -9,59 +9,59 @@ import type { FrontEnd } from './context.ts'
 import type { Control } from './session-driver.ts'
 import { type Busy, type BusyQuery, findBusy } from './top-clients.ts'
 
-/** A session whose client is connected here, as operators see it. */
+/** A session whose client is connected to this node, as shown to operators. */
 export interface OpenSession {
   client: string
   user: string
   address: string
   listener: string
   protocol: 3 | 4 | 5
-  /** Its subscriptions and queue are stored. */
+  /** True if its subscriptions and queue are stored in the inbox service. */
   persistent: boolean
-  /** Ms since 1970. */
+  /** Milliseconds since the Unix epoch. */
   connectedAtMs: number
   keepAliveSeconds: number
   expirySeconds: number
   subscriptions: number
-  /** Messages that wait here for room: not those of a stored queue. */
+  /** Messages waiting in memory to be sent. Excludes messages in the stored queue. */
   waitingMessages: number
   waitingBytes: number
-  /** Messages of QoS 1 and 2 that the client has not acknowledged to the end. */
+  /** QoS 1 and 2 messages that were sent and are not fully acknowledged. */
   inFlight: number
-  /** Since the client connected. */
+  /** Bytes read since the client connected. */
   bytesIn: number
   bytesOut: number
-  /** Messages that were given up because the client was too slow, or they too large for it. */
+  /** Messages dropped because the client was too slow or they exceeded its maximum packet size. */
   lost: number
 }
 
 export interface OpenPage {
-  /** In the order of their keys: see `compareTexts`. */
+  /** Sorted by client id, in `compareTexts` order. */
   sessions: OpenSession[]
-  /** The last client id that was looked at; null: there are no more. */
+  /** Cursor for the next page: the last client id of this one. Null on the last page. */
   until: string | null
 }
 
 export interface TenantPage {
-  /** By name, as `compareTexts` orders them. */
+  /** Sorted by name, in `compareTexts` order. */
   tenants: { tenant: string; connections: number }[]
-  /** As of {@link OpenPage}. */
+  /** Cursor for the next page, as in {@link OpenPage}. */
   until: string | null
 }
 
-/** What MQTT 5 clients are told that are to go elsewhere. */
+/** The server reference sent to an MQTT 5 client that is redirected. */
 export interface Elsewhere {
   reference: string
-  /** For good: 0x9D instead of 0x9C. */
+  /** True sends 0x9D (Server moved) instead of 0x9C (Use another server). */
   permanent: boolean
 }
 
-/** Client ids that are looked at in one go: about 1 ms. */
+/** Client ids scanned per event loop turn, which takes about 1 ms. */
 const SLICE = 8_192
 
 /**
- * The sessions that are open on this node, for operators. They are kept in no order, so that a CONNECT costs nothing more:
- * a page is what a walk through all client ids of the tenant finds, in slices.
+ * Lets operators list and manage the sessions that are open on this node. There is no sorted index, because it would
+ * slow down every CONNECT. Each page is built by scanning all of the tenant's client ids in slices.
  */
 export class OpenSessions {
   readonly #front: FrontEnd
@@ -70,7 +70,7 @@ export class OpenSessions {
     this.#front = front
   }
 
-  /** The first `limit` tenants behind `after` that have clients here. */
+  /** Returns up to `limit` tenants that have clients on this node and sort after `after`. */
   tenants({ after, limit }: { after: string; limit: number }): TenantPage {
     const { registry } = this.#front
     const first = new FirstTexts(limit)
@@ -81,12 +81,12 @@ export class OpenSessions {
     return { tenants, until: more ? texts.at(-1)! : null }
   }
 
-  /** Takes `ms`, and a walk through all connections before and after. */
+  /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */
   busiest(query: BusyQuery): Promise<Busy> {
     return findBusy(this.#front, query)
   }
 
-  /** Client ids of a tenant that are connected from an address, at most so many. */
+  /** Returns up to `most` ids of a tenant's clients that are connected from `address`. */
   at(tenant: TenantId, address: string, most: number): string[] {
     const found: string[] = []
     for (const client of this.#front.registry.clients(tenant)) {
@@ -96,7 +96,7 @@ export class OpenSessions {
     return found
   }
 
-  /** Who has subscribed to a filter, and lost it with its connection: how many, and the first of them. */
+  /** Returns the number of clean sessions subscribed to a filter, and up to `most` of their client ids. */
   subscribers(tenant: TenantId, filter: string, most: number): { total: number; clients: string[] } {
     const subscribers = this.#front.table.subscribers(tenant, filter)
     const clients: string[] = []
@@ -107,7 +107,7 @@ export class OpenSessions {
     return { total: subscribers?.size ?? 0, clients }
   }
 
-  /** The first `limit` behind `after`. */
+  /** Returns up to `limit` sessions whose client ids start with `prefix` and sort after `after`. */
   async page(tenant: TenantId, asked: { after: string; prefix: string; limit: number }): Promise<OpenPage> {
     const { after, prefix, limit } = asked
     const first = new FirstTexts(limit)
@@ -122,20 +122,23 @@ export class OpenSessions {
     return { sessions, until: more ? texts.at(-1)! : null }
   }
 
-  /** Null: that client is not connected here. */
+  /** Returns null if the client is not connected to this node. */
   find(tenant: TenantId, client: string): OpenSession | null {
     const control = this.#open(tenant, client)
     return control === null ? null : this.#describe(control)
   }
 
-  /** Ends the connection; resolves once its session is given up, with false where there is none. */
+  /**
+   * Disconnects a client and resolves once its session is detached. Resolves with false if it is not connected to this
+   * node.
+   */
   async end(tenant: TenantId, client: string, elsewhere: Elsewhere | null): Promise<boolean> {
     const control = this.#open(tenant, client)
     if (control === null) return false
-    if (elsewhere === null) await control.leave(REASON.ADMINISTRATIVE_ACTION, 'An operator ended the connection')
+    if (elsewhere === null) await control.leave(REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator')
     else {
       const reasonCode = elsewhere.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
-      await control.leave(reasonCode, 'An operator sends the client elsewhere', elsewhere.reference)
+      await control.leave(reasonCode, 'Redirected by an administrator', elsewhere.reference)
     }
     return true
   }
@@ -145,8 +148,8 @@ export class OpenSessions {
   }
 
   /**
-   * As if the client had sent a SUBSCRIBE: with its permissions, and the retained messages that it brings. Resolves with the
-   * reason code of SUBACK; null: the client is not connected here.
+   * Subscribes on the client's behalf, as if it had sent a SUBSCRIBE: its permissions apply and retained messages are
+   * sent. Resolves with the SUBACK reason code, or null if the client is not connected to this node.
    */
   async subscribe(tenant: TenantId, client: string, wish: SubscribeWish): Promise<number | null> {
     const control = this.#open(tenant, client)
@@ -165,7 +168,7 @@ export class OpenSessions {
     return outcomes[0]!.refusal || request.options.qos
   }
 
-  /** Resolves with false where there was no such subscription; null: the client is not connected here. */
+  /** Resolves with whether the subscription existed, or null if the client is not connected to this node. */
   async unsubscribe(tenant: TenantId, client: string, filter: string): Promise<boolean | null> {
     const control = this.#open(tenant, client)
     if (control === null) return null

@@ -1,7 +1,7 @@
 import type { InboxLimits } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 
-/** What may wait for a session of the tenant, or for one of its shared groups. */
+/** Derives the queue limits for a session or shared group from the tenant's settings. */
 export function queueLimitsOf(settings: TenantSettings): InboxLimits {
   return {
     messagesMax: settings.queueMessagesMax,

@@ -3,23 +3,24 @@ import { REASON } from '../codec/index.ts'
 import type { Connection } from './connection.ts'
 import { Allowance } from './token-bucket.ts'
 
-type PaceSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
+type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
-/** Between two events about one connection. */
-const TELL_MS = 60_000
+/** Minimum interval between two quota events for one connection. */
+const REPORT_INTERVAL_MS = 60_000
 
 /**
- * Keeps one client to the rates of its tenant: it is read more slowly, so that nothing is lost, or is told to go. Made
- * only where there is a limit. The hot path asks nothing of it: it says after how many packets it wants to be asked.
+ * Enforces the tenant's per-client rate limits, by pausing reads (which loses nothing) or by disconnecting. Created
+ * only if a limit is set. It is not called for every packet: {@link published} returns how many packets may pass before
+ * the next call.
  */
 export class Pace {
   readonly #connection: Connection
-  readonly #settings: PaceSettings
+  readonly #settings: RateSettings
   readonly #publishes: Allowance | null
   readonly #bytes: Allowance | null
-  #toldAtMs = Number.NEGATIVE_INFINITY
+  #reportedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(connection: Connection, settings: PaceSettings) {
+  constructor(connection: Connection, settings: RateSettings) {
     const nowMs = connection.front.clock.monotonic()
     const allow = (perSecond: number) => (perSecond === 0 ? null : new Allowance(perSecond, nowMs))
     this.#connection = connection
@@ -28,31 +29,33 @@ export class Pace {
     this.#bytes = allow(settings.readBytesPerSecondMax)
   }
 
-  /** So many publishes were handled; returns how many more may be, Infinity = any number. */
+  /** Charges `count` publishes. Returns how many more are allowed now, or Infinity if there is no limit. */
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)
     return Math.floor(this.#publishes.left(this.#connection.front.clock.monotonic()))
   }
 
-  /** A PUBLISH has come that is too early. True: its client is gone; false: it is not read until there is room. */
+  /**
+   * Handles a PUBLISH over the rate limit. Returns true if the client was disconnected, or false if reads were paused.
+   */
   exceeded(): boolean {
     const { publishesPerSecondMax: limit, publishRatePolicy } = this.#settings
-    this.#tell('publishesPerSecondMax', limit)
+    this.#report('publishesPerSecondMax', limit)
     if (publishRatePolicy === 'disconnect' && this.#connection.version === 5) {
-      this.#connection.fail(REASON.MESSAGE_RATE_TOO_HIGH, `More than ${limit} publishes a second`)
+      this.#connection.fail(REASON.MESSAGE_RATE_TOO_HIGH, `Publish rate limit of ${limit} per second exceeded`)
       return true
     }
     this.#pause(this.#publishes!.waitMs)
     return false
   }
 
-  /** Bytes were read, and all packets in them handled. */
+  /** Charges bytes that were read and handled, and pauses reads if the byte rate is exceeded. */
   read(bytes: number): void {
     if (this.#bytes === null) return
     this.#bytes.spend(bytes)
     if (this.#bytes.left(this.#connection.front.clock.monotonic()) >= 1) return
-    this.#tell('readBytesPerSecondMax', this.#bytes.perSecond)
+    this.#report('readBytesPerSecondMax', this.#bytes.perSecond)
     this.#pause(this.#bytes.waitMs)
   }
 
@@ -62,11 +65,11 @@ export class Pace {
     connection.front.clock.after(ms, () => connection.unblock())
   }
 
-  #tell(resource: string, limit: number): void {
+  #report(resource: string, limit: number): void {
     const { front, tenant, clientId } = this.#connection
     const nowMs = front.clock.monotonic()
-    if (nowMs - this.#toldAtMs < TELL_MS) return
-    this.#toldAtMs = nowMs
+    if (nowMs - this.#reportedAtMs < REPORT_INTERVAL_MS) return
+    this.#reportedAtMs = nowMs
     front.events.report('tenant.quota', tenant, clientId, REASON.MESSAGE_RATE_TOO_HIGH, { resource, limit })
   }
 }

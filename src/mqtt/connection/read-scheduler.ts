@@ -1,33 +1,37 @@
 import { ByTenant } from '../../base/fair-queue.ts'
 
-/** A connection is opened as it comes where the turn is younger than this: less than opening one takes. */
+/**
+ * A new connection is handled immediately only if the current turn is younger than this, which is less than a CONNECT
+ * takes.
+ */
 const FRESH_MS = 0.1
 /**
- * The others get this share of the time that all else took in the turn, and one of them always its chance. So a storm of connects
- * makes a turn longer in proportion, however short it is, and goes on for many turns.
+ * Queued new connections get this fraction of the time that other work took in the turn, and at least one of them
+ * always runs. A connection burst therefore lengthens turns only proportionally, and is spread over many turns.
  */
 const OPENING_SHARE = 0.25
 const OPENING_MS_MAX = 1
 
 /**
- * How long one turn of the event loop may parse: a flood on some sockets must not keep timers, other clients or the
- * cluster waiting. Connections that find the turn used up stop reading and go on in later turns: tenant after tenant, of
- * each the one that waits longest. So a tenant gets as much of the time as any other, however many connections it floods.
+ * Limits the time spent parsing in one event loop turn, so that a flood on some sockets cannot delay timers, other
+ * clients or cluster traffic. A connection that finds the budget used up pauses and resumes in a later turn. Tenants
+ * are served round robin, and each tenant's connections in FIFO order, so a tenant gains no time by flooding on more
+ * connections.
  *
- * Those that are not open yet wait by themselves: messages never stand behind them.
+ * Connections that are still connecting wait in a separate queue, so messages never wait behind them.
  */
 export class Turn {
   readonly #limitMs: number
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
   #startMs = 0
-  /** When the last of those that waited to be opened had had its chance. */
+  /** When the last queued new connection finished its step. */
   #openedAtMs = 0
   #running = false
   readonly #waiting = new ByTenant<Resumable>()
   readonly #opening = new ByTenant<Resumable>()
   readonly #onTurn = () => this.#next()
-  /** Times a connection had to wait. */
+  /** Number of times a connection was deferred. */
   deferrals = 0
 
   constructor(limitMs: number, monotonic: () => number, defer: (callback: () => void) => void) {
@@ -36,7 +40,7 @@ export class Turn {
     this.#defer = defer
   }
 
-  /** Called when input arrives: the first call of a turn starts its clock. */
+  /** Called when input arrives. The first call in a turn starts the turn's clock. */
   begin(): void {
     if (this.#running) return
     this.#running = true
@@ -44,22 +48,22 @@ export class Turn {
     this.#defer(this.#onTurn)
   }
 
-  /** True where no time is left. Asked every few dozen packets. */
+  /** True if the turn's time budget is used up. Called every few dozen packets. */
   exhausted(nowMs = this.#monotonic()): boolean {
     return nowMs - this.#startMs > this.#limitMs
   }
 
-  /** True where open connections wait already: newcomers queue up behind them. */
+  /** True if open connections are already waiting, so new input must queue behind them. */
   get congested(): boolean {
     return this.#waiting.count > 0
   }
 
-  /** True where a connection that is not open yet has to wait. */
+  /** True if a connection that is still connecting has to wait for a later turn. */
   crowded(nowMs = this.#monotonic()): boolean {
     return this.#opening.count > 0 || nowMs - this.#startMs > FRESH_MS
   }
 
-  /** Goes on with `connection` in a later turn. */
+  /** Resumes `connection` in a later turn. */
   later(connection: Resumable): void {
     this.begin()
     this.deferrals++
@@ -67,7 +71,7 @@ export class Turn {
     lane.push(connection)
   }
 
-  /** Opens a connection now, or in a later turn. */
+  /** Calls `accept` for a new socket, now or in a later turn. */
   open(accept: () => void): void {
     this.begin()
     if (this.crowded()) this.later({ tenant: '', opens: true, resume: accept })
@@ -79,7 +83,7 @@ export class Turn {
     if (this.#waiting.count + this.#opening.count === 0) return
     const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()
-    // Those that stop again stand behind those that had no chance yet.
+    // A connection that is deferred again goes to the back of the queue.
     for (let left = this.#waiting.count; left > 0 && !this.exhausted(); left--) this.#waiting.take().resume()
     if (this.#opening.count > 0) this.#openSome(sinceMs)
   }
@@ -97,11 +101,14 @@ export class Turn {
 }
 
 export interface Resumable {
-  /** Empty as long as nobody knows it. */
+  /** Empty until the client has authenticated. */
   readonly tenant: string
-  /** It is not open yet. */
+  /** True while the connection is still connecting. */
   readonly opens?: boolean
-  /** What it does comes behind `resume`, in promises: the turn ends with it. */
+  /**
+   * Set if `resume` continues in promise callbacks, whose time cannot be measured. No further new connection runs in
+   * that turn.
+   */
   readonly alone?: true
   resume(): void
 }

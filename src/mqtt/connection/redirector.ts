@@ -5,27 +5,27 @@ import { REASON } from '../codec/index.ts'
 import type { AttachRefusal } from './attach.ts'
 import type { Connection } from './connection.ts'
 
-/** Connections that are to go to other nodes. */
+/** A request to redirect connections to other nodes. */
 export interface MoveOrder {
-  /** At most so many are ended. */
+  /** Maximum number of connections to close. */
   count: number
-  /** It is enough as soon as no more than so many are left. */
+  /** Stop early when only this many connections are left. */
   keep: number
   perSecond: number
-  /** Where they should go. Those beyond the last count are not told where. */
+  /** Target servers and how many clients each should get. Clients beyond the total get no server reference. */
   to: readonly { reference: string; count: number }[]
 }
 
 const TICK_MS = 100
-/** While the node is emptied: between two looks for connections that were on their way in. */
+/** Interval between passes while draining, to catch connections that were still connecting. */
 const PASS_MS = 1_000
-/** Connections that are looked at in one go: about 1 ms. */
+/** Connections scanned per tick, which takes about 1 ms. */
 const SLICE = 16_384
 
 /**
- * Ends connections of this node, a few at a time, so that their clients come back at another one. MQTT 5 clients are told
- * why, and where to; others only lose their connection. A client whose will fires at once comes last, and none is asked
- * twice by one order, though it may have come back here.
+ * Closes connections at a limited rate, so that their clients reconnect to another node. MQTT 5 clients get a reason
+ * code and a server reference; MQTT 3.x clients are just disconnected. Clients whose will has no delay go last. One
+ * request never disconnects a client twice, even if it reconnects to this node.
  */
 export class Mover {
   readonly #connections: Roster<Connection>
@@ -37,50 +37,53 @@ export class Mover {
   #allowance = 0
   #stopTimer: () => void = () => {}
   #moved = 0
-  /** Null: clients are taken. */
-  #emptying: Pick<MoveOrder, 'perSecond' | 'to'> | null = null
+  /** Set while the node is draining, and null otherwise. */
+  #draining: Pick<MoveOrder, 'perSecond' | 'to'> | null = null
   #refused = 0
-  /** Since the process began. */
+  /** Connections redirected since the process started. */
   movedTotal = 0
 
-  /** @param hasPlace the tenant's clients are where they belong: only an emptied node sends them away */
+  /**
+   * @param hasPlace true if the balancer plugin places this tenant's clients itself; they are then redirected only by a
+   * drain
+   */
   constructor(connections: Roster<Connection>, clock: Clock, hasPlace: (tenant: TenantId) => boolean) {
     this.#connections = connections
     this.#clock = clock
     this.#hasPlace = hasPlace
   }
 
-  /** How many the order under way may still end, and how many it has ended. */
+  /** How many connections the current request may still close, and how many it has closed. */
   get progress(): { left: number; moved: number } {
     return { left: this.#order === null ? 0 : this.#order.count - this.#moved, moved: this.#moved }
   }
 
-  /** Instead of the order before, if there is one. A node that is emptied has its order. */
+  /** Starts a request, replacing the current one. Ignored while the node is draining. */
   begin(order: MoveOrder): void {
-    if (this.#emptying === null) this.#begin(order)
+    if (this.#draining === null) this.#begin(order)
   }
 
   stop(): void {
-    if (this.#emptying === null) this.#end()
+    if (this.#draining === null) this.#end()
   }
 
-  /** Sends all clients away and refuses those that come, until {@link reopen}. */
-  empty(way: Pick<MoveOrder, 'perSecond' | 'to'>): void {
-    this.#emptying = way
-    this.#begin({ ...way, count: this.#connections.size, keep: 0 })
+  /** Drains the node: redirects all clients and refuses new ones until {@link reopen}. */
+  empty(drain: Pick<MoveOrder, 'perSecond' | 'to'>): void {
+    this.#draining = drain
+    this.#begin({ ...drain, count: this.#connections.size, keep: 0 })
   }
 
-  /** Clients are taken again, and nobody is sent away any more. */
+  /** Stops redirecting and accepts clients again. */
   reopen(): void {
-    this.#emptying = null
+    this.#draining = null
     this.#end()
   }
 
-  /** Why no client is taken now; null: they are. */
+  /** Returns the refusal for new clients while the node is draining, and null otherwise. */
   refusal(): AttachRefusal | null {
-    if (this.#emptying === null) return null
-    const { to } = this.#emptying
-    const refusal = { reasonCode: REASON.USE_ANOTHER_SERVER, reason: 'The node is drained' }
+    if (this.#draining === null) return null
+    const { to } = this.#draining
+    const refusal = { reasonCode: REASON.USE_ANOTHER_SERVER, reason: 'The node is draining' }
     return to.length === 0 ? refusal : { ...refusal, serverReference: to[this.#refused++ % to.length]!.reference }
   }
 
@@ -88,9 +91,9 @@ export class Mover {
     this.#end()
     this.#order = order
     this.#beganMs = this.#clock.monotonic()
-    this.#candidates = this.#inTurn()
+    this.#candidates = this.#candidatesInOrder()
     this.#moved = 0
-    // The first goes at once, however low the rate.
+    // The first connection is closed immediately, however low the rate.
     this.#allowance = 1
     this.#tick()
   }
@@ -102,8 +105,8 @@ export class Mover {
 
   #endPass(): void {
     this.#end()
-    const way = this.#emptying
-    if (way !== null) this.#stopTimer = this.#clock.after(PASS_MS, () => this.empty(way))
+    const drain = this.#draining
+    if (drain !== null) this.#stopTimer = this.#clock.after(PASS_MS, () => this.empty(drain))
   }
 
   #tick(): void {
@@ -123,32 +126,32 @@ export class Mover {
     const reference = referenceAt(order, this.#moved)
     this.#moved++
     this.movedTotal++
-    const reason = this.#emptying === null ? 'Another node has fewer connections' : 'The node is drained'
+    const reason = this.#draining === null ? 'Rebalancing connections between nodes' : 'The node is draining'
     void connection.control.leave(REASON.USE_ANOTHER_SERVER, reason, reference)
   }
 
   /**
-   * Those whose CONNECT was accepted before the order came: first who understands it, last who would be taken for dead.
-   * Null: a pause is due.
+   * Yields the connections that were accepted before the request began. Clients with an immediate will come last, and
+   * within each class MQTT 5 clients come first. Yields null when the scan should pause until the next tick.
    */
-  *#inTurn(): Generator<Connection | null> {
+  *#candidatesInOrder(): Generator<Connection | null> {
     let seen = 0
     for (const willFires of [false, true]) {
-      for (const understands of [true, false]) {
+      for (const isVersion5 of [true, false]) {
         for (const connection of this.#connections) {
           if (++seen % SLICE === 0) yield null
           const { session, control, tenant } = connection
           if (session.state !== 'open' || control.openedAtMs >= this.#beganMs) continue
-          if (this.#emptying === null && this.#hasPlace(tenant)) continue
+          if (this.#draining === null && this.#hasPlace(tenant)) continue
           if ((control.willDelaySeconds === 0) !== willFires) continue
-          if ((session.agreement!.version === 5) === understands) yield connection
+          if ((session.agreement!.version === 5) === isVersion5) yield connection
         }
       }
     }
   }
 }
 
-/** Of the connection that is the `index`th to go. */
+/** Returns the server reference for the `index`th redirected connection. */
 function referenceAt({ to }: MoveOrder, index: number): string | undefined {
   let before = 0
   for (const { reference, count } of to) {

@@ -35,7 +35,9 @@ import { Reports } from './events.ts'
 import type { Registered } from './local-clients.ts'
 import { connectInTurn, subscribeInTurn, unsubscribeInTurn } from './tenant-admission.ts'
 
-/** How long an older connection may take to settle its publishes before a newer one goes on. */
+/**
+ * Maximum time that a closed connection waits for its pending publishes before it releases the session to a newer one.
+ */
 const SETTLE_MS = 1000
 
 const LOST_SESSION_REASONS = {
@@ -46,42 +48,45 @@ const LOST_SESSION_REASONS = {
 } as const
 
 /**
- * The host of a session: performs what the state machine decides. All that is not a message or an acknowledgement goes
- * through here; nothing in here is on the hot path.
+ * Drives the session state machine: feeds it inputs and performs its effects. Handles every packet except publishes and
+ * their acknowledgements. Nothing here is on the hot path.
  */
 export class Control implements Registered, ClaimedConnection {
-  /** Set where the inbox service knows this session. */
+  /** Handle of the stored session, or null if the session is not stored in the inbox service. */
   owner: Owner | null = null
-  /** True: subscriptions and queue live in the inbox. */
+  /** True if the subscriptions and the queue are stored in the inbox service. */
   persistent = false
-  /** Until its will is published, where the connection ends in any way but the client's own; null: it has none. */
+  /** Delay before the will is published after an abnormal disconnect, or null if there is no will. */
   willDelaySeconds: number | null = null
-  /** What its will needs a permission for, where that may be withdrawn; null: nothing. */
+  /**
+   * The will's fields that the ACL is checked against again at disconnect. Null if there is no will or the ACL is not
+   * evaluated locally.
+   */
   will: Pick<Message, 'topic' | 'qos' | 'retain'> | null = null
   token: ClaimedConnection['token'] = null
   readonly info: ConnectionInfo
   readonly #connection: Connection
   readonly #front: FrontEnd
   readonly reports: Reports
-  /** Made with the first SUBSCRIBE. */
+  /** Created on the first SUBSCRIBE. */
   #retained: RetainedStream | null = null
   #subscriptions: Subscriptions | null = null
-  /** Made with the first of them. */
-  #numbered: NumberedPublishes | null = null
-  /** What the session that was attached had subscribed to. */
+  /** Created on the first QoS 2 publish of a persistent session. */
+  #qos2: NumberedPublishes | null = null
+  /** The subscriptions of the resumed session. */
   #resumed: readonly InboxSubscription[] = []
   #version: ProtocolVersion = 4
-  /** The client's own, or the one that it gets. */
+  /** The client id from CONNECT, or the one that the broker assigned. */
   #clientId = ''
   #exchange = {}
   #request: AuthRequest | null = null
-  #waitsForAnswers = false
+  #waitsForAcks = false
   #openedAtMs = 0
-  /** While it is not known whether the session becomes this connection's. */
+  /** The pending attach call, or null once its outcome is handled. */
   #attaching: ReturnType<typeof attach> | null = null
-  #gone: Promise<void> | null = null
+  #released: Promise<void> | null = null
   #settled: (() => void) | null = null
-  /** Called once the session is given up, last of all. */
+  /** Called as the last step of closing, after the session is detached. */
   onGone: (() => void) | null = null
 
   constructor(connection: Connection, info: ConnectionInfo) {
@@ -91,7 +96,7 @@ export class Control implements Registered, ClaimedConnection {
     this.reports = new Reports(connection, info)
   }
 
-  /** When the CONNECT was accepted, on the monotonic clock; 0 = not yet. */
+  /** Monotonic time at which the CONNECT was accepted, or 0 before that. */
   get openedAtMs(): number {
     return this.#openedAtMs
   }
@@ -117,11 +122,18 @@ export class Control implements Registered, ClaimedConnection {
         return this.end({ type: packet.type, packet } as Input)
       default:
     }
-    // [MQTT-3.1.0-1]: the first packet is CONNECT; the rest is for the client to receive.
-    this.end({ type: 'end', reasonCode: REASON.PROTOCOL_ERROR, reason: `An unexpected ${packet.type.toUpperCase()}` })
+    // [MQTT-3.1.0-1]: the first packet must be CONNECT. The remaining packet types are sent only by servers.
+    this.end({
+      type: 'end',
+      reasonCode: REASON.PROTOCOL_ERROR,
+      reason: `Unexpected ${packet.type.toUpperCase()} packet`,
+    })
   }
 
-  /** What holds from CONNECT on, before anything is agreed on: how packets look, and how large they may be. */
+  /**
+   * Records what applies as soon as CONNECT arrives, before negotiation: protocol version, maximum packet size and
+   * client id.
+   */
   #begin(packet: Connect): void {
     this.#version = packet.version
     this.#connection.version = packet.version
@@ -138,7 +150,7 @@ export class Control implements Registered, ClaimedConnection {
     this.end({ type: 'refused', reasonCode: error.reasonCode, reason: error.message })
   }
 
-  /** Gives the session an input and performs what follows. */
+  /** Feeds one input to the session and performs the resulting effects. */
   end(input: Input): void {
     const { session } = this.#connection
     const effects = session.step(input, this.#front.clock.monotonic())
@@ -147,7 +159,7 @@ export class Control implements Registered, ClaimedConnection {
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
-        return this.end({ type: 'unsendable', packet: effect.packet.type }) // what follows stands on it
+        return this.end({ type: 'unsendable', packet: effect.packet.type }) // the remaining effects depend on this packet
       }
     }
   }
@@ -156,25 +168,30 @@ export class Control implements Registered, ClaimedConnection {
     this.#retained?.wake()
   }
 
-  /** An answer to a publish went out. */
+  /** Called after the outcome of a publish was written. May resume reads or complete a pending close. */
   answered(): void {
-    if (this.#waitsForAnswers && this.#connection.intake.isReadOn) {
-      this.#waitsForAnswers = false
+    if (this.#waitsForAcks && this.#connection.intake.isReadOn) {
+      this.#waitsForAcks = false
       this.#connection.unblock()
     }
     if (this.#settled !== null && this.#connection.unanswered === 0) this.#settled()
   }
 
-  /** The client has too many publishes under way: it is read on once some are answered. */
+  /** Pauses reads until enough of the client's pending publishes are acknowledged. */
   whenAnswered(): void {
-    if (this.#waitsForAnswers) return
-    this.#waitsForAnswers = true
+    if (this.#waitsForAcks) return
+    this.#waitsForAcks = true
     this.#connection.block()
   }
 
-  /** A subscription of the session that was resumed has no route: better no connection than one that misses messages. */
+  /**
+   * Closes the connection because a resumed subscription has no route. Staying connected would silently miss messages.
+   */
   resumeFailed(error: unknown): void {
-    this.#front.log.warn({ err: error, tenant: this.#connection.tenant }, 'Could not route a resumed subscription')
+    this.#front.log.warn(
+      { err: error, tenant: this.#connection.tenant },
+      'Could not restore the route of a resumed subscription',
+    )
     this.end({ type: 'end', reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'A subscription could not be resumed' })
   }
 
@@ -182,7 +199,7 @@ export class Control implements Registered, ClaimedConnection {
     return this.#connection
   }
 
-  /** Null: no session is open yet. */
+  /** Null until the session is open. */
   get subscriptions(): Subscriptions | null {
     return this.#subscriptions
   }
@@ -191,7 +208,7 @@ export class Control implements Registered, ClaimedConnection {
     return this.#retained
   }
 
-  /** For a SUBSCRIBE that is under way: `settled` is to be called after it. */
+  /** Announces a pending SUBSCRIBE to the retained stream. The caller must call `settled` on the result afterwards. */
   expectRetained(): RetainedStream {
     this.#retained ??= new RetainedStream(this.#connection)
     this.#retained.expect()
@@ -203,15 +220,15 @@ export class Control implements Registered, ClaimedConnection {
     return permissions.all || permissions.receive(topic)
   }
 
-  /** QoS 2 from a persistent session. */
+  /** Handles a QoS 2 publish from a persistent session. */
   receiveQos2(packetId: number, message: Message, dup: boolean): void {
-    this.#numbered ??= new NumberedPublishes(this.#connection)
-    this.#numbered.receive(this.owner!, packetId, message, dup)
+    this.#qos2 ??= new NumberedPublishes(this.#connection)
+    this.#qos2.receive(this.owner!, packetId, message, dup)
   }
 
-  /** The client is told that this publish failed. */
+  /** Called when a negative PUBREC is about to be sent for this packet id. */
   refusedQos2(packetId: number): void {
-    this.#numbered?.told(this.owner!, packetId)
+    this.#qos2?.told(this.owner!, packetId)
   }
 
   releaseQos2(packetId: number): void {
@@ -223,7 +240,7 @@ export class Control implements Registered, ClaimedConnection {
         if (connection.session.state === 'open') connection.writeAck(PACKET.PUBCOMP, packetId, reason)
         connection.requestEnded(1)
       },
-      (error: Error) => this.#lost(error),
+      (error: Error) => this.#closeOnError(error),
     )
   }
 
@@ -273,17 +290,17 @@ export class Control implements Registered, ClaimedConnection {
 
   // --- from the registry and the node
 
-  /** Another connection came for this client id [MQTT-3.1.4-3]. */
+  /** Closes the connection because a newer one has the same client id [MQTT-3.1.4-3]. */
   takeOver(): Promise<void> {
     this.#front.counters.takeovers++
-    return this.leave(REASON.SESSION_TAKEN_OVER, 'Another connection took the session over')
+    return this.leave(REASON.SESSION_TAKEN_OVER, 'Session taken over by another connection with the same client id')
   }
 
-  /** Ends the connection; resolves once its session is given up. */
+  /** Closes the connection. Resolves once its session is detached. */
   leave(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
     const input = { type: 'end', reasonCode, reason } as const
     this.end(serverReference === undefined ? input : { ...input, serverReference })
-    return this.#gone ?? Promise.resolve()
+    return this.#released ?? Promise.resolve()
   }
 
   // --- effects
@@ -333,7 +350,7 @@ export class Control implements Registered, ClaimedConnection {
     })
   }
 
-  /** False: it does not fit into what the client takes. */
+  /** Encodes and buffers a packet. Returns false if it exceeds the client's maximum packet size. */
   #send(packet: Packet): boolean {
     const { output, clientPacketBytesMax } = this.#connection
     const bytes = encodeWithin(packet, this.#version, clientPacketBytesMax)
@@ -355,7 +372,7 @@ export class Control implements Registered, ClaimedConnection {
     const { method, data, reauthentication } = effect
     const authenticate = this.#front.auth.authenticateExtended
     if (authenticate === undefined) {
-      const reason = 'No authentication method is offered'
+      const reason = 'Enhanced authentication is not enabled'
       return this.#authenticated({ result: 'refused', reasonCode: REASON.BAD_AUTHENTICATION_METHOD, reason })
     }
     const request = { ...connect, method, data, reauthentication, exchange: this.#exchange }
@@ -377,7 +394,7 @@ export class Control implements Registered, ClaimedConnection {
     this.end({ type: 'authenticated', result, settings, assignedClientId, untilMs })
   }
 
-  /** @param generation of the rules, when it was authenticated */
+  /** @param generation the version of the ACL rules at the time the client authenticated */
   #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
     const connection = this.#connection
     const { will } = packet
@@ -405,7 +422,7 @@ export class Control implements Registered, ClaimedConnection {
     if (connection.version === 5) return connection.intake.refusals.inherit(packetIds)
     // The client has switched to MQTT 3.x, which has no negative acknowledgement.
     const store = refusalStore(this.#front.inbox, this.owner!)
-    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#lost(error))
+    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => this.#closeOnError(error))
   }
 
   #open(attachment: Attachment): void {
@@ -449,10 +466,10 @@ export class Control implements Registered, ClaimedConnection {
     if (this.#openedAtMs > 0) front.counters.disconnected(effect.reasonCode)
     else front.counters.refused(effect.reasonCode)
     this.#subscriptions?.close()
-    this.#numbered?.close()
+    this.#qos2?.close()
     const unanswered = connection.unanswered
     connection.closed()
-    this.#gone = this.#giveUp(effect, unanswered)
+    this.#released = this.#releaseSession(effect, unanswered)
   }
 
   /** After such a DISCONNECT the socket stays open until the detach is done, so that its close confirms the withdrawal. */
@@ -460,13 +477,13 @@ export class Control implements Registered, ClaimedConnection {
     return detach.discardWill && this.willDelaySeconds !== null
   }
 
-  async #giveUp(effect: Extract<Effect, { type: 'close' }>, unanswered: number): Promise<void> {
+  async #releaseSession(effect: Extract<Effect, { type: 'close' }>, unanswered: number): Promise<void> {
     const { tenant, clientId, session } = this.#connection
     if (this.#attaching !== null) {
-      // The client left while its session was attached: it is given up again.
+      // The client disconnected while its session was being attached. Wait for the attachment, then detach.
       this.#front.clients?.abandon(this)
       const outcome = await this.#attaching
-      this.#front.clients?.release(this) // it was never let in: its next CONNECT need not wait for more
+      this.#front.clients?.release(this) // never accepted, so the client's next CONNECT need not wait for it
       if (!('reasonCode' in outcome)) this.owner = outcome.owner
     }
     if (unanswered > 0) await this.#settle()
@@ -477,7 +494,7 @@ export class Control implements Registered, ClaimedConnection {
     this.onGone?.()
   }
 
-  /** Publishes that were read are settled before somebody else may go on with the session. */
+  /** Waits for the outcome of the publishes already read, before another connection may use the session. */
   #settle(): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#front.clock.after(SETTLE_MS, resolve)
@@ -500,7 +517,7 @@ export class Control implements Registered, ClaimedConnection {
       return this.end({ type: 'subscribe', packet, allowed: packet.subscriptions.map(() => true) })
     }
     const { filtersPerSubscribeMax: max } = session.settings!
-    // Nobody is asked about those that are too many anyway: each may be a call to a webhook.
+    // Filters over the per-packet limit are refused without authorization, because each check may be a webhook call.
     const answers = packet.subscriptions.map(({ filter, qos }, i) => i < max && permissions.subscribe(filter, qos))
     if (!answers.some((answer) => answer instanceof Promise)) {
       return this.end({ type: 'subscribe', packet, allowed: answers as SubscribeDecision[] })
@@ -516,7 +533,7 @@ export class Control implements Registered, ClaimedConnection {
     this.#front.router.publishKept(tenant, message, null, done, this.#connection)
   }
 
-  /** Reads no packet until the answer is there. */
+  /** Pauses reads until the promise resolves. */
   #blockFor<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
     this.#connection.block()
     this.#await(answer, (value) => {
@@ -526,19 +543,23 @@ export class Control implements Registered, ClaimedConnection {
   }
 
   #await<Value>(answer: Promise<Value>, then: (value: Value) => void): void {
-    answer.then(then).catch((error: unknown) => this.#lost(error))
+    answer.then(then).catch((error: unknown) => this.#closeOnError(error))
   }
 
-  /** What the client asked for cannot be done, or something failed that must not: it gets an error, the broker goes on. */
-  #lost(error: unknown): void {
+  /** Closes the connection after a failed request or an unexpected error. Other connections are not affected. */
+  #closeOnError(error: unknown): void {
     const { tenant } = this.#connection
     if (error instanceof BrokerError) {
       if (error.code === 'CONFLICT') return this.#lostSession('taken-over')
-      this.#front.log.warn({ err: error, tenant }, 'A connection is closed: its session is not available')
-      return this.end({ type: 'end', reasonCode: failureReason(error), reason: 'The session is not available now' })
+      this.#front.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
+      return this.end({
+        type: 'end',
+        reasonCode: failureReason(error),
+        reason: 'The session store is temporarily unavailable',
+      })
     }
-    this.#front.log.error({ err: error, tenant }, 'A connection is closed after an error')
-    this.end({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'An internal error' })
+    this.#front.log.error({ err: error, tenant }, 'Closing connection: internal error')
+    this.end({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
   }
 
   #lostSession(reason: keyof typeof LOST_SESSION_REASONS): void {

@@ -1,4 +1,7 @@
-/** What a client asks for more often than its tenant may waits for its turn, and is refused where that takes too long. */
+/**
+ * Applies the tenant's rate limits to CONNECT, SUBSCRIBE and UNSUBSCRIBE. A request over the limit waits, and is
+ * refused if the wait is too long.
+ */
 import type { Rate } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
@@ -6,23 +9,25 @@ import { forgetWithdrawn } from '../subscriptions/acl-revocation.ts'
 import type { Subscriptions } from '../subscriptions/subscriptions.ts'
 import type { Connection } from './connection.ts'
 
-/** Longest wait for a rate. It slows a client that comes again as soon as it is refused, too. */
+/** Maximum wait for a rate limit. It also slows down a client that retries as soon as it is refused. */
 const WAIT_MS = 1_000
 /**
- * A CONNECT stands by for so much longer. A refused client comes again, and each time costs all tenants as much as one that is
- * let in (bench: `isolation`). One that gives up after ten seconds still hears why.
+ * Additional time that a CONNECT may wait. A refused client retries, and each retry costs as much as an accepted
+ * CONNECT (bench: `isolation`). The total stays below a typical client timeout of 10 s, so the client still gets the
+ * reason.
  */
 const STANDBY_MS = 7_000
 
 const TOO_FAST = {
   type: 'refused',
   reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
-  reason: 'The tenant has used up its connects of this second',
+  reason: 'The tenant has exceeded its connection rate limit',
 } as const
 
 /**
- * Makes an authenticated connection its tenant's, and calls `attach` when that may have another. Those that had to wait go on one by
- * one, also when all are refused at once. They wait by the hundred, and each collection copies them: so without a promise.
+ * Binds an authenticated connection to its tenant, and calls `attach` once the tenant's connection rate allows it.
+ * Connections that had to wait resume one per turn, even when all are refused together. Uses callbacks instead of
+ * promises, because hundreds may wait and every garbage collection copies them.
  */
 export function connectInTurn(connection: Connection, attach: () => void): void {
   const { front, session } = connection
@@ -71,7 +76,10 @@ function refused(request: FilterRequest): FilterOutcome {
   return { request, refusal: request.refusal || REASON.MESSAGE_RATE_TOO_HIGH, fresh: false }
 }
 
-/** MQTT knows no refusal for it that a client could act on: it waits as long as it takes. */
+/**
+ * Unsubscribes under the tenant's rate limit. It waits without a timeout, because MQTT has no UNSUBSCRIBE refusal that
+ * a client could act on.
+ */
 export function unsubscribeInTurn(
   connection: Connection,
   subscriptions: Subscriptions,
@@ -89,7 +97,10 @@ export function unsubscribeInTurn(
   )
 }
 
-/** At once where there is room. Else nothing is read until then, as nothing may overtake it. */
+/**
+ * Calls `then` synchronously if the rate allows it. Otherwise pauses reads until it does, so that no later packet
+ * overtakes this one.
+ */
 function whenAllowed(
   connection: Connection,
   rate: Rate,

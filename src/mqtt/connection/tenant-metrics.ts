@@ -3,33 +3,36 @@ import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from
 import { OTHER_TENANTS } from '../../events/index.ts'
 import { ANSWER_BOUNDS, Traffic } from './traffic-counters.ts'
 
-/** Tenants read at a time: about 0.1 ms. */
+/** Tenants collected per step of a scrape, which takes about 0.1 ms. */
 const PORTION = 8
-/** Ticks after which a tenant without a client leaves its name to others, where all are taken: ten minutes. */
-const QUIET_TICKS = 2_400
+/** When the table is full, a tenant without clients is evicted after this many ticks (ten minutes). */
+const IDLE_TICKS = 2_400
 
 /**
- * The traffic of all tenants on this node: the first `tenantsMax` by name, the others together, so that no client can
- * make the metrics grow without bound. Where tenants come and go, those that have gone make room.
+ * Per-tenant traffic metrics of this node. The first `tenantsMax` tenants get their own label and the rest share one,
+ * which bounds cardinality. Idle tenants are evicted to make room for new ones.
  */
 export class TenantTraffic implements MetricSource {
-  /** Of connections whose tenant is not known yet. */
+  /** Counters for connections whose tenant is not known yet. */
   readonly nobody = new Traffic()
-  /** Of tenants that have left their names to others. */
-  readonly #gone = new Traffic()
+  /** Accumulated counters of evicted tenants, so that node totals never decrease. */
+  readonly #evicted = new Traffic()
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, Traffic>()
-  /** The last one asked for: messages come in runs. */
+  /** Caches the last lookup, because consecutive messages usually belong to one tenant. */
   #lastTenant: string | null = null
   #last = this.nobody
-  /** In the name of tenants that are not counted by name. */
+  /** Authentication failures for tenants that have no label of their own. */
   #otherAuthFailures = 0
 
   constructor(tenantsMax = 1_000) {
     this.#tenantsMax = tenantsMax
   }
 
-  /** The same object for a tenant as long as it has clients, unless it is one of the others. */
+  /**
+   * Returns a tenant's counters. The object stays the same while the tenant has clients, unless the tenant shares the
+   * overflow label.
+   */
   of(tenant: TenantId): Traffic {
     if (tenant !== this.#lastTenant) {
       this.#last = this.#find(tenant)
@@ -38,45 +41,48 @@ export class TenantTraffic implements MetricSource {
     return this.#last
   }
 
-  /** Strangers choose the name: it counts only where a client of that tenant was let in, and keeps no name in use. */
+  /**
+   * Counts an authentication failure. The tenant name is unverified, so it never creates an entry or keeps one from
+   * being evicted.
+   */
   authFailed(claimed: string): void {
     const traffic = claimed === OTHER_TENANTS ? undefined : this.#byTenant.get(claimed)
     if (traffic === undefined) this.#otherAuthFailures++
     else traffic.authFailures++
   }
 
-  /** By name, {@link OTHER_TENANTS} among them. */
+  /** The counters by tenant name, including {@link OTHER_TENANTS}. */
   tenants(): Iterable<[string, Traffic]> {
     return this.#byTenant
   }
 
-  /** A figure of all connections together. */
-  sum(figure: (traffic: Traffic) => number): number {
-    let sum = figure(this.nobody) + figure(this.#gone)
-    for (const traffic of this.#byTenant.values()) sum += figure(traffic)
+  /** Sums one counter over all tenants. */
+  sum(counter: (traffic: Traffic) => number): number {
+    let sum = counter(this.nobody) + counter(this.#evicted)
+    for (const traffic of this.#byTenant.values()) sum += counter(traffic)
     return sum
   }
 
-  /** The same of durations. */
+  /** Merges one histogram over all tenants. */
   merged(durations: (traffic: Traffic) => Histogram): Histogram {
     const merged = new Histogram(ANSWER_BOUNDS)
-    merged.add(durations(this.#gone))
+    merged.add(durations(this.#evicted))
     for (const traffic of this.#byTenant.values()) merged.add(durations(traffic))
     return merged
   }
 
-  /** What connections hold has been counted anew. */
+  /** Called after each sweep. Publishes the gauges that the sweep counted, and evicts idle tenants. */
   endTick(): void {
     const isFull = this.#byTenant.size >= this.#tenantsMax
-    // Whoever is asked for again shows that it is there.
+    // Clear the cache, so that the next lookup resets the tenant's idle count.
     this.#lastTenant = null
     for (const [name, traffic] of this.#byTenant) {
       traffic.heldBytes = traffic.countedBytes
       traffic.inFlight = traffic.countedInFlight
       traffic.countedBytes = traffic.countedInFlight = 0
       traffic.quietTicks = traffic.connections > 0 ? 0 : traffic.quietTicks + 1
-      if (!isFull || traffic.quietTicks < QUIET_TICKS) continue
-      this.#gone.add(traffic)
+      if (!isFull || traffic.quietTicks < IDLE_TICKS) continue
+      this.#evicted.add(traffic)
       this.#byTenant.delete(name)
     }
   }
@@ -105,7 +111,7 @@ export class TenantTraffic implements MetricSource {
   }
 }
 
-/** A figure appears with its first count: most tenants use few of them. */
+/** Counters are omitted until they are above zero, because most tenants use only a few of them. */
 function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, Traffic])[]): void {
   for (const [tenant, traffic] of tenants) {
     const labels = { tenant }
@@ -119,7 +125,7 @@ function collectTenants(sink: MetricSink, tenants: readonly (readonly [string, T
 function collectConnections(sink: MetricSink, traffic: Traffic, labels: MetricLabels): void {
   sink.gauge('flockmq_tenant_connections', 'Clients of the tenant connected to this node.', traffic.connections, labels)
   count(sink, 'flockmq_tenant_connects_total', 'Accepted CONNECTs.', traffic.connects, labels)
-  count(sink, 'flockmq_tenant_disconnects_total', 'Accepted connections that ended.', traffic.disconnects, labels)
+  count(sink, 'flockmq_tenant_disconnects_total', 'Disconnects of accepted connections.', traffic.disconnects, labels)
   count(
     sink,
     'flockmq_tenant_read_bytes_total',
@@ -134,35 +140,43 @@ function collectConnections(sink: MetricSink, traffic: Traffic, labels: MetricLa
     traffic.bytesWritten,
     labels,
   )
-  const held = 'Bytes held for connections: input not handled yet, output not sent yet.'
+  const held = 'Bytes buffered for clients: unprocessed input and unsent output.'
   sink.gauge('flockmq_tenant_held_bytes', held, traffic.heldBytes, labels)
-  const inFlight = 'Messages of QoS 1 and 2 sent to clients and not acknowledged yet.'
+  const inFlight = 'QoS 1 and 2 messages sent to clients and not acknowledged yet.'
   sink.gauge('flockmq_tenant_in_flight_messages', inFlight, traffic.inFlight, labels)
 }
 
 function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricLabels): void {
-  const help = 'CONNECTs with wrong credentials or without the right to connect, by the tenant that they named.'
+  const help = 'CONNECTs refused for bad credentials or missing authorization, by claimed tenant.'
   count(sink, 'flockmq_tenant_auth_failures_total', help, failures, labels)
 }
 
-/** No spread that adds a label: Node 20 makes a hidden class for each such object, a megabyte of them a scrape. */
+/**
+ * Do not add labels with an object spread: Node 20 creates a hidden class for each such object, about 1 MB per scrape.
+ */
 function collectMessages(sink: MetricSink, traffic: Traffic, labels: { tenant: string }): void {
   const { tenant } = labels
   for (let qos = 0; qos < 3; qos++) {
     const ofQos = { tenant, qos: String(qos) }
-    count(sink, 'flockmq_tenant_received_messages_total', 'PUBLISH packets of clients.', traffic.received[qos]!, ofQos)
+    count(sink, 'flockmq_tenant_received_messages_total', 'PUBLISH packets received.', traffic.received[qos]!, ofQos)
     count(
       sink,
       'flockmq_tenant_received_message_bytes_total',
-      'Bytes of these packets.',
+      'Bytes of PUBLISH packets received from clients.',
       traffic.receivedBytes[qos]!,
       ofQos,
     )
-    count(sink, 'flockmq_tenant_sent_messages_total', 'PUBLISH packets to clients.', traffic.sent[qos]!, ofQos)
-    count(sink, 'flockmq_tenant_sent_message_bytes_total', 'Bytes of these packets.', traffic.sentBytes[qos]!, ofQos)
+    count(sink, 'flockmq_tenant_sent_messages_total', 'PUBLISH packets sent.', traffic.sent[qos]!, ofQos)
+    count(
+      sink,
+      'flockmq_tenant_sent_message_bytes_total',
+      'Bytes of PUBLISH packets sent.',
+      traffic.sentBytes[qos]!,
+      ofQos,
+    )
   }
-  const copies = 'Copies of messages, straight to live subscribers or into queues of persistent sessions.'
-  const copyBytes = 'Bytes of these copies: packets, and payloads in queues.'
+  const copies = 'Message copies delivered directly to subscribers or written to the queues of persistent sessions.'
+  const copyBytes = 'Bytes of message copies: whole packets for subscribers, payloads for queues.'
   const live = { tenant, to: 'subscribers' }
   const queues = { tenant, to: 'queues' }
   count(sink, 'flockmq_tenant_fanout_messages_total', copies, total(traffic.sent) - traffic.sentStored, live)
@@ -172,19 +186,31 @@ function collectMessages(sink: MetricSink, traffic: Traffic, labels: { tenant: s
   count(
     sink,
     'flockmq_tenant_resent_messages_total',
-    'Messages sent again to a session that came back.',
+    'Messages retransmitted after a session resumed.',
     traffic.resent,
     labels,
   )
   const { answers, acknowledgements } = traffic
-  count(sink, 'flockmq_tenant_answers_total', 'Publishes of QoS 1 and 2 that were answered.', answers.count, labels)
-  count(sink, 'flockmq_tenant_answer_seconds_total', 'How long clients waited for these answers.', answers.sum, labels)
-  const samples = 'Messages of QoS 1 and 2 to clients whose acknowledgement was timed: one a connection at a time.'
+  count(
+    sink,
+    'flockmq_tenant_answers_total',
+    'QoS 1 and 2 publishes that were acknowledged or refused.',
+    answers.count,
+    labels,
+  )
+  count(
+    sink,
+    'flockmq_tenant_answer_seconds_total',
+    'Total time that publishers waited for PUBACK or PUBREC.',
+    answers.sum,
+    labels,
+  )
+  const samples = 'Outgoing QoS 1 and 2 messages whose acknowledgement latency was sampled.'
   count(sink, 'flockmq_tenant_acknowledgements_timed_total', samples, acknowledgements.count, labels)
   count(
     sink,
     'flockmq_tenant_acknowledgement_seconds_total',
-    'How long clients took for them.',
+    'Total time that clients took to acknowledge the sampled messages.',
     acknowledgements.sum,
     labels,
   )
@@ -201,17 +227,17 @@ function collectSubscriptions(sink: MetricSink, traffic: Traffic, labels: { tena
       traffic.subscribes[index]!,
       ofKind,
     )
-    const seconds = 'How long these filters took to be routed everywhere.'
+    const seconds = 'Total time taken to add the routes of new subscriptions.'
     count(sink, 'flockmq_tenant_subscribe_seconds_total', seconds, traffic.subscribeSeconds[index]!, ofKind)
     count(
       sink,
       'flockmq_tenant_unsubscribes_total',
-      'Filters that clients gave up.',
+      'Filters that clients unsubscribed from.',
       traffic.unsubscribes[index]!,
       ofKind,
     )
   }
-  const subscriptions = 'Subscriptions on this node that end with their connection.'
+  const subscriptions = 'Subscriptions of clean sessions on this node.'
   sink.gauge('flockmq_tenant_transient_subscriptions', subscriptions, traffic.subscriptions, labels)
   count(
     sink,
@@ -220,25 +246,31 @@ function collectSubscriptions(sink: MetricSink, traffic: Traffic, labels: { tena
     traffic.retained,
     labels,
   )
-  count(sink, 'flockmq_tenant_retain_set_bytes_total', 'Bytes of their payloads.', traffic.retainedBytes, labels)
+  count(
+    sink,
+    'flockmq_tenant_retain_set_bytes_total',
+    'Payload bytes of messages published with RETAIN.',
+    traffic.retainedBytes,
+    labels,
+  )
   count(
     sink,
     'flockmq_tenant_retain_reads_total',
-    'Subscriptions whose retained messages were read.',
+    'Retained message lookups for new subscriptions.',
     traffic.retainReads,
     labels,
   )
   count(
     sink,
     'flockmq_tenant_retain_matched_messages_total',
-    'Retained messages found for them.',
+    'Retained messages matched by new subscriptions.',
     traffic.retainMatched,
     labels,
   )
   count(
     sink,
     'flockmq_tenant_retain_matched_bytes_total',
-    'Bytes of their payloads.',
+    'Payload bytes of retained messages matched by new subscriptions.',
     traffic.retainMatchedBytes,
     labels,
   )

@@ -4,14 +4,14 @@ import { Allowance } from './token-bucket.ts'
 import type { Sink } from './write-buffer.ts'
 
 /**
- * A transport that takes so many bytes a second. What is over waits here and counts as unsent, so that the client is
- * treated as one that reads no faster.
+ * Limits the bytes written to a transport per second. Excess output is buffered here and counts as unsent, so the
+ * client is treated like one that reads slowly.
  */
 export class PacedSink implements Sink {
   readonly #sink: Sink
   readonly #clock: Clock
-  readonly #allowance: Allowance
-  /** Bytes left: room has come. */
+  readonly #bucket: Allowance
+  /** Called after buffered bytes were passed to the transport. */
   readonly #drained: () => void
   readonly #held = new Fifo<Buffer>()
   #heldBytes = 0
@@ -20,7 +20,7 @@ export class PacedSink implements Sink {
   constructor(sink: Sink, bytesPerSecond: number, clock: Clock, drained: () => void) {
     this.#sink = sink
     this.#clock = clock
-    this.#allowance = new Allowance(bytesPerSecond, clock.monotonic())
+    this.#bucket = new Allowance(bytesPerSecond, clock.monotonic())
     this.#drained = drained
   }
 
@@ -29,14 +29,14 @@ export class PacedSink implements Sink {
   }
 
   write(buffer: Buffer): boolean {
-    if (this.#held.length === 0 && this.#allowance.left(this.#clock.monotonic()) >= 1) return this.#pass(buffer)
+    if (this.#held.length === 0 && this.#bucket.left(this.#clock.monotonic()) >= 1) return this.#pass(buffer)
     this.#held.push(buffer)
     this.#heldBytes += buffer.length
     if (this.#held.length === 1) this.#wait()
     return false
   }
 
-  /** Hands over all that waits: the connection ends, or its limit does. */
+  /** Writes everything that is buffered, ignoring the rate. Called when the connection closes or the limit changes. */
   release(): void {
     this.#stopTimer()
     for (let next = this.#held.shift(); next !== undefined; next = this.#held.shift()) this.#sink.write(next)
@@ -44,16 +44,16 @@ export class PacedSink implements Sink {
   }
 
   #pass(buffer: Buffer): boolean {
-    this.#allowance.spend(buffer.length)
+    this.#bucket.spend(buffer.length)
     return this.#sink.write(buffer)
   }
 
   #wait(): void {
-    this.#stopTimer = this.#clock.after(Math.max(1, this.#allowance.waitMs), () => this.#next())
+    this.#stopTimer = this.#clock.after(Math.max(1, this.#bucket.waitMs), () => this.#next())
   }
 
   #next(): void {
-    while (this.#held.length > 0 && this.#allowance.left(this.#clock.monotonic()) >= 1) {
+    while (this.#held.length > 0 && this.#bucket.left(this.#clock.monotonic()) >= 1) {
       const next = this.#held.shift()!
       this.#heldBytes -= next.length
       this.#pass(next)

@@ -1,6 +1,6 @@
 /**
- * What a client may use a second: `perSecond` on average, and as much at once after a quiet second. More may be spent
- * than there is; then nothing is left until that is made up for. Time is an argument: ms of the monotonic clock.
+ * A token bucket that refills at `perSecond` and holds one second of burst. The balance may go negative, and must then
+ * refill before more is spent. Times are monotonic milliseconds, passed in by the caller.
  */
 export class Allowance {
   readonly perSecond: number
@@ -13,7 +13,7 @@ export class Allowance {
     this.#filledAtMs = nowMs
   }
 
-  /** Below 1: nothing may be spent now. */
+  /** Refills the bucket and returns the balance. Below 1, nothing may be spent. */
   left(nowMs: number): number {
     this.#left = Math.min(this.perSecond, this.#left + ((nowMs - this.#filledAtMs) * this.perSecond) / 1000)
     this.#filledAtMs = nowMs
@@ -24,7 +24,7 @@ export class Allowance {
     this.#left -= amount
   }
 
-  /** Until {@link left} is 1 again, as of the last look; 0 = it is. */
+  /** Time until the balance reaches 1, as of the last {@link left} call. 0 if it already has. */
   get waitMs(): number {
     return Math.max(0, Math.ceil(((1 - this.#left) * 1000) / this.perSecond))
   }

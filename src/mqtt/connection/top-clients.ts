@@ -3,19 +3,19 @@ import type { Connection } from './connection.ts'
 import type { FrontEnd } from './context.ts'
 import type { Traffic } from './traffic-counters.ts'
 
-/** One client over some time; bytes and messages a second. */
+/** A client's traffic over the measurement interval, as rates per second. */
 export interface BusyClient {
   tenant: string
   client: string
   bytesIn: number
   bytesOut: number
-  /** That the client has not taken, now. */
+  /** Bytes currently buffered for the client. */
   waitingBytes: number
-  /** Messages that were given up for it. */
+  /** Messages dropped for the client per second. */
   lost: number
 }
 
-/** All clients of a tenant on this node; a second. */
+/** A tenant's traffic on this node, in messages per second. */
 export interface BusyTenant {
   tenant: string
   connections: number
@@ -24,46 +24,49 @@ export interface BusyTenant {
 }
 
 export interface Busy {
-  /** With the most bytes. */
+  /** The clients with the highest byte rates. */
   clients: BusyClient[]
-  /** Those that lose messages, or that the most bytes wait for. */
+  /** The clients with the most dropped messages or the largest buffers. */
   slow: BusyClient[]
   tenants: BusyTenant[]
 }
 
 export interface BusyQuery {
-  /** Null: of all. */
+  /** Null selects all tenants. */
   tenant: TenantId | null
-  /** Of each kind. */
+  /** Maximum length of each result list. */
   limit: number
   ms: number
 }
 
-interface Noted {
+interface Sample {
   connection: Connection
   read: number
   written: number
   lost: number
 }
 
-/** Connections that are looked at in one go: about 1 ms. */
+/** Connections scanned per event loop turn, which takes about 1 ms. */
 const SLICE = 16_384
 
-/** Who is busy: what connections and tenants have counted, looked at twice. Nothing is counted for this alone. */
+/**
+ * Finds the busiest clients and tenants by sampling their existing counters twice, `ms` apart. It adds no cost to the
+ * hot path.
+ */
 export async function findBusy(front: FrontEnd, { tenant, limit, ms }: BusyQuery): Promise<Busy> {
   const beganMs = front.clock.monotonic()
   const tenants = [...front.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
-  const noted: Noted[] = []
+  const samples: Sample[] = []
   for (const { connection } of front.registry.all()) {
     if (tenant !== null && connection.tenant !== tenant) continue
     const { readBytes: read, lostMessages: lost, output } = connection
-    noted.push({ connection, read, lost, written: output.writtenBytes })
-    if (noted.length % SLICE === 0) await new Promise<void>((resolve) => front.defer(resolve))
+    samples.push({ connection, read, lost, written: output.writtenBytes })
+    if (samples.length % SLICE === 0) await new Promise<void>((resolve) => front.defer(resolve))
   }
   await new Promise<void>((resolve) => front.clock.after(ms, resolve))
   const seconds = (front.clock.monotonic() - beganMs) / 1_000
   const busy: BusyClient[] = []
-  for (const [index, before] of noted.entries()) {
+  for (const [index, before] of samples.entries()) {
     const client = compare(before, seconds)
     if (client.bytesIn + client.bytesOut + client.waitingBytes + client.lost > 0) busy.push(client)
     if (index % SLICE === SLICE - 1) await new Promise<void>((resolve) => front.defer(resolve))
@@ -88,24 +91,24 @@ export async function findBusy(front: FrontEnd, { tenant, limit, ms }: BusyQuery
   }
 }
 
-/** The first `limit` by what `weigh` gives, the heaviest first. */
+/** Returns the `limit` items with the highest weight, in descending order. Sorts `items` in place. */
 export function most<Item>(items: Item[], limit: number, weigh: (item: Item) => number): Item[] {
   return items.sort((a, b) => weigh(b) - weigh(a)).slice(0, limit)
 }
 
 export const byBytes = ({ bytesIn, bytesOut }: BusyClient) => bytesIn + bytesOut
 export const byMessages = ({ messagesIn, messagesOut }: BusyTenant) => messagesIn + messagesOut
-/** What is lost counts for more than what waits. */
+/** Ranks by dropped messages first, then by buffered bytes. */
 export const bySlowness = ({ lost, waitingBytes }: BusyClient) => lost * 1e9 + waitingBytes
 
-/** What waits for less than a turn or two is no sign of it. */
+/** A smaller buffer is normal batching within a turn or two, and does not make a client slow. */
 const WAITING_BYTES_MIN = 16_384
 
 function isSlow({ lost, waitingBytes }: BusyClient): boolean {
   return lost > 0 || waitingBytes >= WAITING_BYTES_MIN
 }
 
-function compare({ connection, read, written, lost }: Noted, seconds: number): BusyClient {
+function compare({ connection, read, written, lost }: Sample, seconds: number): BusyClient {
   const { tenant, clientId: client, readBytes, lostMessages, output } = connection
   return {
     ...{ tenant, client, waitingBytes: connection.heldBytes },

@@ -1,64 +1,67 @@
 /**
- * What a tenant's clients do on this node, as plain numbers.
+ * Traffic counters of one tenant on this node.
  *
- * Hot path: each connection holds its tenant's {@link Traffic}, so that counting takes additions and no lookup; QoS 0 is
- * counted once for a run of messages (bench: `pairs`).
+ * Hot path: each connection holds its tenant's {@link Traffic}, so counting needs no lookup. QoS 0 is counted once per
+ * batch of consecutive messages (bench: `pairs`).
  */
 import { Histogram } from '../../base/metrics.ts'
 
-/** Seconds: from a message that waits for nobody to one that outlived an election. */
+/** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */
 export const ANSWER_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 
-/** Arrays have a place for each QoS; bytes are those of whole packets where nothing else is said. */
+/** Arrays are indexed by QoS, and byte counts cover whole packets, unless a field says otherwise. */
 export class Traffic {
   connections = 0
   connects = 0
   disconnects = 0
-  /** CONNECTs in its name that were refused for who they said they were. */
+  /** CONNECTs that named this tenant and failed authentication. */
   authFailures = 0
   bytesRead = 0
   bytesWritten = 0
-  /** PUBLISH packets of clients. */
+  /** PUBLISH packets received from clients. */
   readonly received = [0, 0, 0]
   readonly receivedBytes = [0, 0, 0]
-  /** PUBLISH packets to clients. */
+  /** PUBLISH packets sent to clients. */
   readonly sent = [0, 0, 0]
   readonly sentBytes = [0, 0, 0]
-  /** Of those sent, what came from a queue or was retained, not from a publisher straight away. */
+  /** The part of `sent` that came from a queue or the retained store instead of directly from a publisher. */
   sentStored = 0
   sentStoredBytes = 0
-  /** Sent before, to an earlier connection of the session. */
+  /** Messages retransmitted after a session resumed. */
   resent = 0
-  /** Copies for queues of sessions, and their payloads. */
+  /** Message copies written to session queues, and their payload bytes. */
   queued = 0
   queuedBytes = 0
-  /** Messages with RETAIN, and their payloads. */
+  /** Messages published with RETAIN, and their payload bytes. */
   retained = 0
   retainedBytes = 0
-  /** Subscriptions whose retained messages were read; those messages, and their payloads. */
+  /** Retained lookups for new subscriptions, the messages that they matched, and their payload bytes. */
   retainReads = 0
   retainMatched = 0
   retainMatchedBytes = 0
-  /** Filters, of transient sessions and of persistent ones, and how long their routes took. */
+  /** Filters subscribed, and the time taken to add their routes. Index 0 is clean sessions and 1 is persistent ones. */
   readonly subscribes = [0, 0]
   readonly subscribeSeconds = [0, 0]
   readonly unsubscribes = [0, 0]
-  /** Subscriptions that end with their connection. */
+  /** Current subscriptions of clean sessions. */
   subscriptions = 0
-  /** As of the last tick of the front end. */
+  /** Buffered bytes and in-flight messages, as of the last completed sweep. */
   heldBytes = 0
   inFlight = 0
-  /** The same, as far as the tick that is under way has come. */
+  /** Running totals of the same two values for the sweep in progress. */
   countedBytes = 0
   countedInFlight = 0
-  /** Ticks without a client, and without anything that was counted otherwise. */
+  /** Consecutive ticks in which the tenant had no client and no other activity. */
   quietTicks = 0
-  /** From the PUBLISH of QoS 1 or 2 until it could be answered, in seconds. */
+  /** Seconds from receiving a QoS 1 or 2 PUBLISH until its acknowledgement is ready. */
   readonly answers = new Histogram(ANSWER_BOUNDS)
-  /** From a PUBLISH of QoS 1 or 2 to a client until its PUBACK or PUBREC: of one message a connection at a time. */
+  /**
+   * Seconds from sending a QoS 1 or 2 PUBLISH until its PUBACK or PUBREC arrives. Each connection times one message at
+   * a time.
+   */
   readonly acknowledgements = new Histogram(ANSWER_BOUNDS)
 
-  /** Takes in what another one has counted, whose clients are gone. */
+  /** Adds all counters of `other` to these. Used when an idle tenant is evicted. */
   add(other: Traffic): void {
     const [own, counts] = [this, other] as unknown as Record<string, number | number[] | Histogram>[]
     for (const [name, count] of Object.entries(counts!)) {
@@ -79,7 +82,7 @@ export class Traffic {
     this.sentBytes[qos]! += bytes
   }
 
-  /** A filter that was routed everywhere, or refused by those who route it. */
+  /** Counts one subscribed filter and the time taken to add its route. */
   subscribed(session: 'transient' | 'persistent', tookMs: number): void {
     const index = session === 'transient' ? 0 : 1
     this.subscribes[index]!++

@@ -1,17 +1,24 @@
 import { decodePacket, FRAME_READY, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { Connection } from './connection.ts'
 
-/** As long as its publishes may take to be settled: the client's next connection waits. */
+/**
+ * Time to search for the DISCONNECT. It equals the wait for pending publishes, because the client's next connection
+ * waits for both.
+ */
 const LISTEN_MS = 1_000
 
 /**
- * Whether a client had disconnected before this node ended its connection, which it did not read then: its DISCONNECT lies
- * behind publishes that nobody takes any more, and withdraws its will all the same [MQTT-3.14.4-3].
+ * Checks whether the client had already sent a DISCONNECT when the broker closed its connection with reads paused. That
+ * DISCONNECT lies behind publishes that will not be processed, but it must still discard the will [MQTT-3.14.4-3].
  *
- * @param reader what was read already
- * @param isCut nothing more comes
+ * @param reader holds the input that was received and not parsed
+ * @param transportClosed true if no more input can arrive
  */
-export function hadDisconnected(connection: Connection, reader: FrameReader, isCut: boolean): Promise<boolean> {
+export function hadDisconnected(
+  connection: Connection,
+  reader: FrameReader,
+  transportClosed: boolean,
+): Promise<boolean> {
   const { transport, front } = connection
   return new Promise((resolve) => {
     const done = (disconnected: boolean) => {
@@ -20,21 +27,21 @@ export function hadDisconnected(connection: Connection, reader: FrameReader, isC
       resolve(disconnected)
     }
     const cancel = front.clock.after(LISTEN_MS, () => done(false))
-    const look = () => {
+    const scan = () => {
       const found = findDisconnect(connection, reader)
       if (found !== null) done(found)
     }
     transport.onData = (chunk) => {
       reader.push(chunk)
-      look()
+      scan()
     }
     transport.onClose = () => done(false)
-    look()
-    if (isCut) done(false)
+    scan()
+    if (transportClosed) done(false)
   })
 }
 
-/** Null: it has not come yet. */
+/** Skips to the DISCONNECT and returns whether it discards the will. Returns null if none has arrived yet. */
 function findDisconnect({ version }: Connection, reader: FrameReader): boolean | null {
   while (reader.next() === FRAME_READY) {
     const { buffer, first, body, end } = reader

@@ -1,17 +1,17 @@
 /**
- * What a connection has to say, gathered over a turn of the event loop and written with one call.
+ * A connection's output, collected over one event loop turn and written with one call.
  *
- * Hot path: one write a message costs 29 times as much as one write a turn, and a fresh buffer a message costs a
- * garbage collection every few milliseconds (bench: `pairs`, `fan-out`). So bytes are appended to pooled slabs; a slab
- * goes back to the pool when the kernel took it at once. A lone packet that is shared by many subscribers is not even
- * copied.
+ * Hot path: one write per message costs 29 times as much as one write per turn, and a new buffer per message causes a
+ * garbage collection every few milliseconds (bench: `pairs`, `fan-out`). Bytes are therefore appended to pooled slabs,
+ * and a slab returns to the pool if the kernel accepted it synchronously. A single packet shared by many subscribers is
+ * not copied at all.
  */
 import type { FlushQueue } from './flush-queue.ts'
 import type { Traffic } from './traffic-counters.ts'
 
-/** The part of a transport that output needs. */
+/** The part of a transport that the write buffer needs. */
 export interface Sink {
-  /** Hands bytes over; they are not changed until `unsentBytes` is 0. */
+  /** Writes bytes. The caller must not modify them until `writableBytes` is 0. */
   write(buffer: Buffer): boolean
   /** Bytes that the kernel has not taken yet. */
   readonly writableBytes: number
@@ -20,11 +20,14 @@ export interface Sink {
 const SMALL_BYTES = 4096
 const LARGE_BYTES = 65536
 const POOL_MAX = 256
-/** Writes that may wait in the transport before small ones are gathered: each takes some 160 bytes beside its own. */
+/**
+ * Once this many writes are queued in the transport, small writes are coalesced, because each has about 160 bytes of
+ * overhead.
+ */
 const WRITES_WAITING_MAX = 16
-const GATHERED_BYTES_MIN = 512
+const COALESCED_BYTES_MIN = 512
 
-/** Slabs of one size. */
+/** A pool of buffers of one size. */
 class SlabPool {
   readonly bytes: number
   #free: Buffer[] = []
@@ -46,22 +49,22 @@ const small = new SlabPool(SMALL_BYTES)
 const large = new SlabPool(LARGE_BYTES)
 
 export class Output {
-  /** The slab under way; write between {@link reserve}'s offset and what was asked for. */
+  /** The current slab. Callers write into the range that {@link reserve} returned. */
   buffer: Buffer | null = null
   /** Bytes the transport still holds, as of the last flush or drain. */
   unsentBytes = 0
-  /** Bytes handed to the transport since the connection came. */
+  /** Bytes handed to the transport since the connection was accepted. */
   writtenBytes = 0
-  /** Bytes gathered here since the last flush. */
+  /** Bytes buffered here since the last flush. */
   pendingBytes = 0
-  /** Of the connection: where written bytes are counted. */
+  /** The counters to which written bytes are added. */
   traffic: Pick<Traffic, 'bytesWritten'>
-  /** Called after a flush or a drain: set while something waits for room. */
+  /** Called after a flush or a drain. Set only while something waits for buffer space. */
   onRoom: (() => void) | null = null
-  /** Where bytes go: the transport, or what slows it down. */
+  /** The transport, or a rate limiter that wraps it. */
   sink: Sink
   readonly #queue: FlushQueue
-  /** True while it stands in the flush queue: the queue's own mark. */
+  /** True while this buffer is in the flush queue. Only the queue sets it. */
   queued = false
   #length = 0
   #shared: Buffer | null = null
@@ -70,9 +73,9 @@ export class Output {
   /** Nothing is written while this is set. */
   #suspended = false
   #corks = 0
-  /** Writes since the transport had sent everything. */
+  /** Writes since the transport's buffer was last empty. */
   #writesWaiting = 0
-  /** The last slab was not taken at once. With TLS none ever is. */
+  /** True if the last write did not complete synchronously, which is always the case with TLS. */
   #waited = false
 
   constructor(sink: Sink, queue: FlushQueue, traffic: Pick<Traffic, 'bytesWritten'> = { bytesWritten: 0 }) {
@@ -81,21 +84,22 @@ export class Output {
     this.#queue = queue
   }
 
-  /** Bytes that wait, here and in the transport: what the slow-consumer bound looks at. */
+  /** Bytes buffered here and in the transport. The slow-consumer limit applies to this total. */
   get waitingBytes(): number {
     return this.unsentBytes + this.pendingBytes
   }
 
   /**
-   * True where `size` more bytes would be over `max`. Only what the transport could not send counts as slow: bytes that
-   * wait for the end of the turn are written first, and a client that has taken everything gets any one packet.
+   * True if `size` more bytes would exceed `max`. Only bytes that the transport could not send count against the
+   * client: output waiting for the end of the turn is flushed first, and an empty buffer accepts one packet of any
+   * size.
    */
   isFull(size: number, max: number): boolean {
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
     if (this.#closed) return true
     if (this.#suspended) return this.waitingBytes > 0
     this.flush()
-    this.#look()
+    this.#readUnsent()
     return this.unsentBytes > 0 && this.unsentBytes + this.pendingBytes + size > max
   }
 
@@ -103,41 +107,45 @@ export class Output {
   append(source: Buffer, start: number, end: number): void {
     const size = end - start
     const at = this.reserve(size)
-    // Copying by a loop beats the native call below some 24 bytes.
+    // Below about 24 bytes, a loop is faster than the native copy.
     if (size < 24) {
       const target = this.buffer!
       for (let i = 0; i < size; i++) target[at + i] = source[start + i]!
     } else source.copy(this.buffer!, at, start, end)
   }
 
-  /** Takes an encoded packet that never changes again; kept without a copy while it is the only one of the turn. */
+  /** Appends an immutable encoded packet. It is not copied as long as it is the only packet of the turn. */
   appendShared(packet: Buffer): void {
     if (this.pendingBytes !== 0 || this.#closed) return this.append(packet, 0, packet.length)
     this.#shared = packet
-    this.#note(packet.length)
+    this.#addPending(packet.length)
   }
 
-  /** Makes room for `size` bytes in {@link buffer} and returns their offset. They must be written at once. */
+  /**
+   * Reserves `size` bytes in {@link buffer} and returns their offset. The caller must fill them before any other call.
+   */
   reserve(size: number): number {
     if (this.#shared !== null) this.#unshare()
     if (this.buffer === null || this.#length + size > this.buffer.length) this.#grow(size)
     const at = this.#length
     this.#length = at + size
-    this.#note(size)
+    this.#addPending(size)
     return at
   }
 
-  /** Gives back the end of the last reservation that was not needed. */
+  /** Returns the unused end of the last reservation. */
   shrink(bytes: number): void {
     this.#length -= bytes
     this.pendingBytes -= bytes
     this.#queue.pendingBytes -= bytes
   }
 
-  /** Writes what was gathered, unless it waits for more. Called by the flush queue. */
+  /**
+   * Writes the buffered bytes, unless the buffer is corked or is coalescing small writes. Called by the flush queue.
+   */
   flush(): void {
     if (this.#corks > 0 && this.pendingBytes < LARGE_BYTES) return
-    if (this.unsentBytes === 0 || !this.#waitsForMore()) this.flushAll()
+    if (this.unsentBytes === 0 || !this.#shouldCoalesce()) this.flushAll()
   }
 
   /** Holds output back until the matching {@link uncork}, or until 64 KiB have accumulated. */
@@ -150,7 +158,7 @@ export class Output {
     this.flush()
   }
 
-  /** Writes it in any case: the connection ends. */
+  /** Writes the buffered bytes without corking or coalescing, for example when the connection closes. */
   flushAll(): void {
     if (this.pendingBytes === 0 || this.#suspended) return
     const bytes = this.pendingBytes
@@ -163,9 +171,9 @@ export class Output {
     if (this.onRoom !== null) this.onRoom()
   }
 
-  /** The transport drained. */
+  /** Called when the transport has sent buffered bytes. */
   drained(): void {
-    this.#look()
+    this.#readUnsent()
     if (!this.queued) this.flush()
     if (this.onRoom !== null) this.onRoom()
   }
@@ -186,7 +194,7 @@ export class Output {
     this.#drop()
   }
 
-  /** Nothing is written from here on; what waits is dropped. */
+  /** Drops the buffered bytes and ignores all later output. */
   close(): void {
     this.#closed = true
     this.onRoom = null
@@ -195,14 +203,14 @@ export class Output {
     this.#drop()
   }
 
-  /** Few bytes behind a client that takes nothing: {@link drained} is called as it does, and now and then. */
-  #waitsForMore(): boolean {
-    if (this.#closed || this.pendingBytes >= GATHERED_BYTES_MIN || this.pendingBytes === 0) return false
-    this.#look()
+  /** True if a small write should be coalesced because the client is not reading. {@link drained} flushes it later. */
+  #shouldCoalesce(): boolean {
+    if (this.#closed || this.pendingBytes >= COALESCED_BYTES_MIN || this.pendingBytes === 0) return false
+    this.#readUnsent()
     return this.unsentBytes > 0 && ++this.#writesWaiting > WRITES_WAITING_MAX
   }
 
-  #look(): void {
+  #readUnsent(): void {
     this.unsentBytes = this.sink.writableBytes
     if (this.unsentBytes === 0) this.#writesWaiting = 0
   }
@@ -221,18 +229,19 @@ export class Output {
     }
     const slab = this.buffer!
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
-    // Behind what waits this will wait too: a slab for each small packet would hold a hundred times its bytes.
+    // This write will be queued, so copy it: keeping a whole slab for each small packet would use a hundred times its
+    // size.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
     sink.write(copied ? Buffer.from(bytes) : bytes)
     this.unsentBytes = sink.writableBytes
     this.#waited = this.unsentBytes > 0
     this.buffer = null
     this.#length = 0
-    // The kernel holds a copy: the slab is free. Otherwise the transport owns it until it is sent.
+    // The slab is free if its bytes were copied or sent. Otherwise the transport owns it.
     if (copied || this.unsentBytes === 0) release(slab)
   }
 
-  #note(size: number): void {
+  #addPending(size: number): void {
     this.pendingBytes += size
     this.#queue.pendingBytes += size
     if (!this.queued) this.#queue.add(this)

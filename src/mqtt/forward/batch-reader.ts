@@ -1,13 +1,13 @@
 /**
- * Walks a batch of another node: see batch-writer.ts. Whatever the bytes are, nothing throws.
+ * Parses a batch from another node. The format is described in batch-writer.ts. Never throws, whatever the input.
  *
- * Hot path: offsets into the batch, no object for a message (bench/micro/deliver.ts).
+ * Hot path: it exposes offsets into the batch and allocates nothing per message (bench/micro/deliver.ts).
  */
 import { NO_EXPIRY, type QoS } from '../../base/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { FLAG, FORMAT, HEADER_BYTES, KIND, RECORD, type TopicNames } from './batch-writer.ts'
 
-/** What {@link BatchReader.next} found: a record, the end, or bytes that make no sense. */
+/** The result of {@link BatchReader.next}: a record type, the end of the batch, or malformed input. */
 export type Found = 'topic' | 'message' | 'packets' | 'end' | 'bad'
 
 const NOTHING = Buffer.alloc(0)
@@ -15,33 +15,33 @@ const VERSIONS: readonly number[] = [3, 4, 5]
 
 export class BatchReader {
   batch: Buffer = NOTHING
-  /** The sender's. */
+  /** The sender's incarnation. */
   run = 0
-  /** Of the record at hand: the block, the payload or the packets. */
+  /** Byte range of the current record's topic block, payload or packets. */
   start = 0
   end = 0
-  /** Number of the topic. */
+  /** Index of the record's topic within this batch. */
   topic = 0
   timestamp = 0
-  /** True where `publisherStart` and `publisherEnd` are new: else the publisher is that of the record before. */
+  /** True if this record sets `publisherStart` and `publisherEnd`. Otherwise it has the previous record's publisher. */
   newPublisher = false
   publisherStart = 0
   publisherEnd = 0
-  // Of messages.
+  // Fields of a `message` record.
   qos: QoS = 0
   retain = false
   force = false
   expirySeconds = NO_EXPIRY
   propertiesStart = 0
   propertiesEnd = 0
-  // Of packets.
+  // Fields of a `packets` record.
   version: ProtocolVersion = 4
   count = 0
   #at = 0
   #bad = false
   #topics = 0
 
-  /** False where the batch is of another format, or none. */
+  /** Starts reading a batch. Returns false if its header is invalid or has an unknown format. */
   begin(batch: Buffer): boolean {
     this.batch = batch
     this.#topics = 0
@@ -137,7 +137,7 @@ export class BatchReader {
   }
 }
 
-/** Reads the block of a topic; null where it makes no sense. */
+/** Decodes a topic block. Returns null if it is malformed. */
 export function readTopicBlock(block: Buffer): TopicNames | null {
   const kind = block[0]
   if (kind !== KIND.nodes && kind !== KIND.group && kind !== KIND.ordered) return null

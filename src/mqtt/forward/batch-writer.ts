@@ -1,20 +1,21 @@
 /**
- * Writes messages for one other node into a batch, which leaves with the frame of the turn.
+ * Encodes messages for one other node into a batch, which is sent at the end of the event loop turn.
  *
- * Hot path: every message for another node passes here; nothing is allocated for one. A topic, with its tenant and the
- * filters that matched, is written once a batch, from bytes that were made once for each cached match; a run of QoS 0
- * packets goes as the bytes that came in (bench/micro/deliver.ts).
+ * Hot path: every forwarded message passes here, without an allocation. A topic, with its tenant and matched filters,
+ * is written once per batch, from bytes that are encoded once per cached match. Consecutive QoS 0 packets are copied as
+ * they arrived (bench/micro/deliver.ts).
  *
- *     batch   = format u8 | 0 u8 | run of the sender f64 | record ...
+ *     batch   = format u8 | 0 u8 | sender's incarnation f64 | record ...
  *     record  = topic | message | packets
- *     topic   = 1 u8 | length u32 | block           numbered from 0 in the order of their places
+ *     topic   = 1 u8 | length u32 | block           numbered from 0 in order of appearance
  *     block   = kind u8 (0 nodes, 1 group, 2 ordered group) | tenant | topic | filters u16 | filter ... | [group]
  *     message = 2 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | [expiry u32] |
  *               [length u32 | properties] | length u32 | payload
  *     packets = 3 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | protocol u8 | count u16 |
  *               length u32 | PUBLISH ...
  *
- * Texts are `length u16 | UTF-8`; numbers are big endian. A publisher is left out where it is that of the record before.
+ * Strings are `length u16 | UTF-8`, and numbers are big endian. The publisher is omitted if it equals that of the
+ * previous record.
  */
 import { assert } from '../../base/assert.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
@@ -27,17 +28,17 @@ export const FLAG = { qos: 3, retain: 4, publisher: 8, expiry: 16, properties: 3
 export const KIND = { nodes: 0, group: 1, ordered: 2 } as const
 
 const TOPIC_BYTES = 5
-/** All that a message may have beside publisher, properties and payload. */
+/** Maximum size of a message record, excluding publisher, properties and payload. */
 const MESSAGE_BYTES = 12 + 2 + 4 + 4 + 4
 const PACKETS_BYTES = 12 + 2 + 1 + 2 + 4
-/** The number of a topic is 16 bits. */
+/** Topic numbers are 16 bits. */
 const TOPICS_MAX = 65_535
 const COUNT_MAX = 65_535
 
-/** A topic as batches name it. */
+/** A topic in its encoded form for batches. */
 export interface BatchTopic {
   readonly block: Uint8Array
-  /** The batch that it was last written into, and its number there. */
+  /** The id of the last batch that this topic was written to, and its number in that batch. */
   batch: number
   number: number
 }
@@ -55,8 +56,8 @@ export class BatchWriter {
   readonly #bytes: number
 
   /**
-   * @param run of this process: each start of the node has a higher one
-   * @param bytes of a batch, at most; a message that is larger goes alone
+   * @param run this node's incarnation, which increases with every start
+   * @param bytes maximum batch size; a larger message gets a batch of its own
    */
   constructor(run: number, bytes: number) {
     this.#run = run
@@ -69,28 +70,31 @@ export class BatchWriter {
     return this.messages === 0
   }
 
-  /** Bytes of the batch so far; 0 where it is empty. */
+  /** Current size of the batch, or 0 if it has no messages. */
   get bytes(): number {
     return this.empty ? 0 : this.#at
   }
 
-  /** Room that a message takes, at most. */
+  /** Upper bound on the encoded size of a message. */
   sizeOf(topic: BatchTopic, publication: Publication): number {
     const { properties, publisher } = publication
     return this.#topicBytes(topic) + MESSAGE_BYTES + publisher.length * 3 + properties.length + publication.payloadBytes
   }
 
-  /** Room that a run of packets takes, at most. */
+  /** Upper bound on the encoded size of a run of packets. */
   sizeOfPackets(topic: BatchTopic, publisher: string, bytes: number): number {
     return this.#topicBytes(topic) + PACKETS_BYTES + publisher.length * 3 + bytes
   }
 
-  /** True where the batch has room for `size` bytes; an empty one always has. */
+  /** True if `size` more bytes fit in the batch. An empty batch accepts any size. */
   fits(size: number): boolean {
     return this.empty || (this.#at + size <= this.#bytes && this.#topics < TOPICS_MAX)
   }
 
-  /** @param force a group's member is to take it, whether it has room or not; where there is none, nobody else is asked */
+  /**
+   * @param force a group member must take the message even without capacity; if there is no member, it is not offered
+   * to another node
+   */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))
     const { qos, retain, lifeSeconds, properties } = publication
@@ -123,7 +127,7 @@ export class BatchWriter {
     this.messages += count
   }
 
-  /** The batch; valid until the next one is begun, which a message does. */
+  /** Returns the encoded batch and starts a new one. The bytes are valid only until the next message is added. */
   take(): Buffer {
     const batch = this.#buffer.subarray(0, this.#at)
     if (this.#buffer.length > this.#bytes) this.#buffer = Buffer.allocUnsafeSlow(this.#bytes)
@@ -131,7 +135,7 @@ export class BatchWriter {
     return batch
   }
 
-  /** Gives the memory back, where nothing is in it, until something is added again. */
+  /** Frees the buffer if the batch is empty. It is allocated again on the next add. */
   rest(): void {
     if (!this.empty) return
     this.#buffer = Buffer.allocUnsafeSlow(HEADER_BYTES)
@@ -155,7 +159,7 @@ export class BatchWriter {
 
   #reserve(size: number): void {
     if (this.#at + size <= this.#buffer.length) return
-    assert(this.empty, 'A batch takes what fits, or one message')
+    assert(this.empty, 'Only an empty batch may grow its buffer')
     const grown = Buffer.allocUnsafeSlow(Math.max(this.#bytes, this.#at + size))
     this.#buffer.copy(grown, 0, 0, this.#at)
     this.#buffer = grown
@@ -191,7 +195,7 @@ export class BatchWriter {
     const target = this.#buffer
     const at = this.#at
     this.#at = at + size
-    // A loop beats the native call below some 24 bytes.
+    // Below about 24 bytes, a loop is faster than the native copy.
     if (size >= 24) target.set(source.subarray(start, end), at)
     else for (let i = 0; i < size; i++) target[at + i] = source[start + i]!
   }
@@ -217,12 +221,12 @@ export class BatchWriter {
 export interface TopicNames {
   tenant: string
   topic: string
-  /** That matched for the node; of a group, its one filter. */
+  /** The filters that matched for the target node. For a group, its single filter. */
   filters: readonly string[]
   group: { name: string; ordered: boolean } | null
 }
 
-/** The block of a topic: see the top of this file. */
+/** Encodes a topic block in the format described at the top of this file. */
 export function topicBlock({ tenant, topic, filters, group }: TopicNames): Uint8Array {
   const texts = group === null ? [tenant, topic, ...filters] : [tenant, topic, ...filters, group.name]
   const bytes = texts.reduce((sum, text) => sum + 2 + Buffer.byteLength(text), 3)

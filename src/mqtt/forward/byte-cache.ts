@@ -1,6 +1,6 @@
 import { hashBytes } from '../../base/fnv.ts'
 
-/** Longer keys are not kept. */
+/** Longer keys are not cached. */
 const KEY_BYTES_MAX = 1024
 const WAYS = 4
 
@@ -10,9 +10,9 @@ interface Slot<Value> {
 }
 
 /**
- * Values by bytes, found without making a string; bounded, four of them share a set.
+ * A bounded, four-way set-associative cache keyed by bytes. A lookup creates no string.
  *
- * Hot path: one hash and one comparison for each topic of a batch (as in routing/topic-cache.ts).
+ * Hot path: one hash and one comparison for each topic of a batch, as in routing/topic-cache.ts.
  */
 export class ByteCache<Value> {
   readonly #mask: number
@@ -38,7 +38,7 @@ export class ByteCache<Value> {
     return null
   }
 
-  /** Keeps the value under a copy of the bytes, in place of another one where it must. */
+  /** Caches the value under a copy of the bytes, evicting another entry if the set is full. */
   keep(source: Uint8Array, start: number, end: number, value: Value): void {
     if (end - start > KEY_BYTES_MAX) return
     const hash = hashBytes(source, start, end)

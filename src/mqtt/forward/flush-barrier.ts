@@ -2,35 +2,36 @@ import type { Clock } from '../../base/clock.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 import type { NodeBroker } from './peer-sender.ts'
 
-/** A node that is neither heard nor held for dead is waited for so long. */
+/** Maximum wait for a node that does not respond and has not been declared dead. */
 const ARRIVE_MS_MAX = 5_000
-/** How often it is looked whether the link has taken what waits before it. */
-const LOOK_MS = 20
+/** Interval for polling a full link until its backlog is sent. */
+const POLL_MS = 20
 
 export interface ArrivalPorts {
-  /** Nodes that something is under way to. */
+  /** Returns the senders of the nodes that have messages in flight. */
   underWay(): NodeBroker[]
-  /** In the order of the batches that were sent to the node. */
+  /** Sends a request behind all batches that were sent to the node. */
   request(node: string, batch: Uint8Array, deadlineMs: number, answered: () => void): void
-  /** {@link Arrivals.flush} is due at the end of this turn. */
+  /** Schedules {@link Arrivals.flush} for the end of this event loop turn. */
   pending(): void
   clock: Clock
 }
 
 /**
- * Knows when what was sent to other nodes has arrived: each is asked for nothing at all, by a batch without messages, and
- * answers when it has dealt with the batches before it. Those who want to know while a question is under way share the next.
+ * Waits until everything sent to other nodes so far has arrived. Each node is sent an empty batch as a request, and
+ * responds after it has handled the earlier batches. Callers that arrive while a round is in flight share the next
+ * round.
  */
 export class Arrivals {
   readonly #ports: ArrivalPorts
-  readonly #question: Uint8Array
+  readonly #emptyBatch: Uint8Array
   #awaited: (() => void)[] = []
-  #asking = false
+  #inFlight = false
 
-  /** @param run of this process */
+  /** @param run this node's incarnation */
   constructor(run: number, ports: ArrivalPorts) {
     this.#ports = ports
-    this.#question = Uint8Array.from(new BatchWriter(run, HEADER_BYTES).take())
+    this.#emptyBatch = Uint8Array.from(new BatchWriter(run, HEADER_BYTES).take())
   }
 
   await(done: () => void): void {
@@ -39,31 +40,31 @@ export class Arrivals {
     this.#ports.pending()
   }
 
-  /** After the batches of the turn were handed to the links. */
+  /** Call it after the batches of this turn were handed to the links. */
   flush(): void {
-    if (this.#asking || this.#awaited.length === 0) return
+    if (this.#inFlight || this.#awaited.length === 0) return
     const awaited = this.#awaited
     this.#awaited = []
-    this.#asking = true
+    this.#inFlight = true
     const nodes = this.#ports.underWay()
     let left = nodes.length
     const arrived = () => {
       if (--left > 0) return
-      this.#asking = false
+      this.#inFlight = false
       if (this.#awaited.length > 0) this.#ports.pending()
       for (const done of awaited) done()
     }
     if (left === 0) return arrived()
     const untilMs = this.#ports.clock.monotonic() + ARRIVE_MS_MAX
-    for (const node of nodes) this.#ask(node, untilMs, arrived)
+    for (const node of nodes) this.#confirm(node, untilMs, arrived)
   }
 
-  #ask(broker: NodeBroker, untilMs: number, arrived: () => void): void {
+  #confirm(sender: NodeBroker, untilMs: number, arrived: () => void): void {
     const { clock, request } = this.#ports
     const leftMs = untilMs - clock.monotonic()
-    if (leftMs <= 0 || broker.state !== 'joined') return arrived()
-    // What the link has no room for yet must go before.
-    if (broker.busy) clock.after(LOOK_MS, () => this.#ask(broker, untilMs, arrived))
-    else request(broker.node, this.#question, leftMs, arrived)
+    if (leftMs <= 0 || sender.state !== 'joined') return arrived()
+    // Messages queued behind a full link must be sent before the request.
+    if (sender.busy) clock.after(POLL_MS, () => this.#confirm(sender, untilMs, arrived))
+    else request(sender.node, this.#emptyBatch, leftMs, arrived)
   }
 }

@@ -32,24 +32,24 @@ const GROUP: RequestChannel<Uint8Array, Uint8Array> = {
   answer: bytesCodec,
 }
 
-/** How often what waits behind a full link is tried again. */
+/** Retry interval for messages queued behind a full link. */
 const RETRY_MS = 10
-/** What finds no other member since the routes are not known now is tried again. */
-const AGAIN_MS = 1_000
-/** How long a node may take to say whether a member of a group has a message. */
-const ANSWER_MS = 5_000
+/** Retry delay for a redelivery that failed, for example because this node has no match lease. */
+const REDELIVERY_RETRY_MS = 1_000
+/** Timeout for a node's response to a batch of shared-group messages. */
+const RESPONSE_TIMEOUT_MS = 5_000
 
 export interface DeliveriesOptions {
   peers: Peers
-  /** Of this process: each start of the node has a higher one. */
+  /** This node's incarnation, which increases with every start. */
   run: number
   table: LocalTable
-  /** A cached match, which ends when a subscription here changes that concerns the topic: `dist.match`. */
+  /** `dist.match`: returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
   lifeOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
-  /** `Router.passOn`: see {@link Receiver}. */
+  /** `Router.passOn`, which redelivers a shared-group message to another member. */
   passOn: (message: Unfinished, expirySeconds: number, done: (error: Error | null) => void) => void
-  /** Looked at before a batch is delivered. Absent: no connection here rests on a lease. */
+  /** Checked before each batch is delivered. Absent if no connection on this node depends on a lease. */
   lease?: Inbox['lease']
   clock: Clock
   random: Random
@@ -58,22 +58,23 @@ export interface DeliveriesOptions {
 }
 
 /**
- * Messages between this node and the others: the host of {@link NodeBroker}, {@link GroupAsks} and {@link Receiver}.
+ * Forwards messages between this node and the others. It connects {@link NodeBroker}, {@link GroupAsks} and
+ * {@link Receiver} to the RPC layer.
  *
- * It must be told who is there: {@link joined} when the rpc knows the node's address, {@link left} when it is held for
+ * The owner must report membership: {@link joined} once RPC knows a node's address, and {@link left} when the node is
  * dead or has left.
  */
 export class Deliveries implements OtherNodes, MetricSource {
   readonly receipts: Receipts
   readonly #options: DeliveriesOptions
   readonly #limits: NodeLimits
-  readonly #brokers = new Map<string, NodeBroker>()
-  readonly #asks: GroupAsks
+  readonly #senders = new Map<string, NodeBroker>()
+  readonly #dispatcher: GroupAsks
   readonly #receiver: Receiver
-  readonly #arrivals: Arrivals
+  readonly #barrier: Arrivals
   #pending: NodeBroker[] = []
-  #asksPending = false
-  #planned = false
+  #dispatchPending = false
+  #flushScheduled = false
   #retrying = false
   #stopped = false
 
@@ -83,10 +84,10 @@ export class Deliveries implements OtherNodes, MetricSource {
     const { peers, table, lifeOf, clock } = options
     const dropped = (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
       this.#drop(reason, tenant, topic, qos, count)
-    const passOn = (message: Unfinished) => this.#passOn(message)
+    const passOn = (message: Unfinished) => this.#redeliver(message)
     this.#receiver = new Receiver({ node: peers.node, table, lifeOf, nowMs: () => clock.now(), dropped, passOn })
-    this.#asks = this.#createAsks()
-    this.#arrivals = this.#createArrivals()
+    this.#dispatcher = this.#createDispatcher()
+    this.#barrier = this.#createBarrier()
     this.receipts = this.#createReceipts()
     peers.handleMessages(DELIVER, { received: (from, batch) => this.#receiving().received(from, asBuffer(batch)) })
     peers.observeDiscards(DELIVER, {
@@ -98,45 +99,45 @@ export class Deliveries implements OtherNodes, MetricSource {
   }
 
   joined(node: string): void {
-    this.#broker(node).joined()
+    this.#sender(node).joined()
   }
 
   left(node: string): void {
-    this.#broker(node).gone()
-    this.#asks.forget(node)
+    this.#sender(node).gone()
+    this.#dispatcher.forget(node)
     this.receipts.forget(node)
     this.#receiver.forget(node)
   }
 
   route(node: string, tenant: TenantId, topic: string, filters: readonly string[]): NodeRoute {
-    return this.#broker(node).topic({ tenant, topic, filters, group: null })
+    return this.#sender(node).topic({ tenant, topic, filters, group: null })
   }
 
   groupRoute(node: string, tenant: TenantId, topic: string, { group, filter, ordered }: MatchedGroup): NodeRoute {
-    return this.#broker(node).topic({ tenant, topic, filters: [filter], group: { name: group, ordered } })
+    return this.#sender(node).topic({ tenant, topic, filters: [filter], group: { name: group, ordered } })
   }
 
   isGone(node: string): boolean {
-    return this.#brokers.get(node)?.state === 'gone'
+    return this.#senders.get(node)?.state === 'gone'
   }
 
   groupCredit(node: string, group: MatchedGroup): number {
-    return this.#asks.credit(node, group)
+    return this.#dispatcher.credit(node, group)
   }
 
   ask(message: GroupMessage): boolean {
-    return this.#asks.ask(message)
+    return this.#dispatcher.ask(message)
   }
 
   /**
-   * Calls back when all that was accepted until now is with its nodes, or given up; at once where nothing is under way, and
-   * after some seconds at the latest.
+   * Calls `done` when every message accepted so far has reached its node or been dropped, or after a few seconds at
+   * most. Synchronous if nothing is in flight.
    */
   whenThere(done: () => void): void {
-    this.#arrivals.await(done)
+    this.#barrier.await(done)
   }
 
-  /** What was accepted is handed to the links; nothing is tried again. */
+  /** Hands all accepted messages to the links and stops retrying. */
   stop(): void {
     this.#flush()
     this.#stopped = true
@@ -146,52 +147,63 @@ export class Deliveries implements OtherNodes, MetricSource {
     let held = 0
     let waiting = 0
     let sent = 0
-    for (const broker of this.#brokers.values()) {
-      held += broker.heldBytes
-      waiting += broker.waitingMessages
-      sent += broker.sent
+    for (const sender of this.#senders.values()) {
+      held += sender.heldBytes
+      waiting += sender.waitingMessages
+      sent += sender.sent
     }
     const { messages, delivered, stale, malformed } = this.#receiver
-    sink.counter('flockmq_deliver_sent_total', 'Messages for subscribers of other nodes, once a node', sent)
-    sink.counter('flockmq_deliver_received_total', 'Messages of other nodes for subscribers here', messages)
-    sink.counter('flockmq_deliver_deliveries_total', 'Their deliveries to subscribers here', delivered)
-    sink.counter('flockmq_deliver_stale_total', 'Batches of earlier runs of other nodes', stale)
-    sink.counter('flockmq_deliver_malformed_total', 'Batches of other nodes that could not be read', malformed)
-    sink.gauge('flockmq_deliver_held_bytes', 'Accepted for other nodes, and not in the buffer of a link', held)
-    sink.gauge('flockmq_deliver_waiting', 'Messages that wait for room towards another node', waiting)
+    sink.counter('flockmq_deliver_sent_total', 'Messages forwarded to other nodes, counted once per target node', sent)
+    sink.counter('flockmq_deliver_received_total', 'Messages received from other nodes', messages)
+    sink.counter('flockmq_deliver_deliveries_total', 'Deliveries of forwarded messages to local subscribers', delivered)
+    sink.counter(
+      'flockmq_deliver_stale_total',
+      'Batches ignored because they came from an earlier incarnation of the sender',
+      stale,
+    )
+    sink.counter('flockmq_deliver_malformed_total', 'Malformed batches received from other nodes', malformed)
+    sink.gauge('flockmq_deliver_held_bytes', 'Bytes accepted for other nodes and not yet handed to a link', held)
+    sink.gauge('flockmq_deliver_waiting', 'Messages waiting for buffer space on a link to another node', waiting)
     sink.counter(
       'flockmq_deliver_asked_total',
-      "Messages that a node was asked to give to a group's member",
-      this.#asks.asked,
+      'Shared-subscription messages offered to another node',
+      this.#dispatcher.asked,
     )
     sink.counter(
       'flockmq_deliver_asked_again_total',
-      'Of them, those that went on to another node',
-      this.#asks.askedAgain,
+      'Shared-subscription messages that a node did not accept and that were offered again',
+      this.#dispatcher.askedAgain,
     )
-    sink.gauge('flockmq_deliver_asks', 'Messages for groups whose member is not known yet', this.#asks.underWay)
+    sink.gauge(
+      'flockmq_deliver_asks',
+      'Shared-subscription messages waiting for a member to accept them',
+      this.#dispatcher.underWay,
+    )
   }
 
-  /** This process may have stood still: whoever must not act any more is closed first. */
+  /**
+   * Returns the receiver after checking the lease. If the process has stalled past it, the affected connections must be
+   * closed first.
+   */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
     lease?.look(clock.monotonic())
     return this.#receiver
   }
 
-  #createAsks(): GroupAsks {
+  #createDispatcher(): GroupAsks {
     const { peers, clock, random, run, groupLimits } = this.#options
     return new GroupAsks(
       run,
       random,
       {
         nowMs: () => clock.monotonic(),
-        reaches: (node) => this.#brokers.get(node)?.state === 'joined',
+        reaches: (node) => this.#senders.get(node)?.state === 'joined',
         request: (node, batch, answered) =>
-          void peers.request(node as HostId, GROUP, batch, { deadlineMs: ANSWER_MS }, answered),
+          void peers.request(node as HostId, GROUP, batch, { deadlineMs: RESPONSE_TIMEOUT_MS }, answered),
         pending: () => {
-          this.#asksPending = true
-          this.#plan()
+          this.#dispatchPending = true
+          this.#scheduleFlush()
         },
         lost: (reason, { tenant, message }) => this.#drop(reason, tenant, message.topic, message.qos, 1),
       },
@@ -199,17 +211,17 @@ export class Deliveries implements OtherNodes, MetricSource {
     )
   }
 
-  #createArrivals(): Arrivals {
+  #createBarrier(): Arrivals {
     const { peers, clock, run } = this.#options
     return new Arrivals(run, {
       underWay: () =>
-        [...this.#brokers.values()].filter(
+        [...this.#senders.values()].filter(
           ({ node, state, heldBytes, busy }) =>
             state === 'joined' && (busy || heldBytes + peers.bufferedBytes(node as HostId, 'deliveries') > 0),
         ),
       request: (node, batch, deadlineMs, answered) =>
         void peers.request(node as HostId, GROUP, batch, { deadlineMs }, answered),
-      pending: () => this.#plan(),
+      pending: () => this.#scheduleFlush(),
       clock,
     })
   }
@@ -218,55 +230,60 @@ export class Deliveries implements OtherNodes, MetricSource {
     const { peers, run } = this.#options
     return new Receipts(run, {
       isFlowing: (node) => {
-        const broker = this.#broker(node)
+        const sender = this.#sender(node)
         const link = peers.linkState(node as HostId, 'deliveries')
-        return broker.state === 'joined' && !broker.busy && link !== 'waiting' && link !== 'refused'
+        return sender.state === 'joined' && !sender.busy && link !== 'waiting' && link !== 'refused'
       },
       request: (node, batch, deadlineMs, answered) =>
         void peers.request(node as HostId, GROUP, batch, { deadlineMs }, answered),
-      pending: () => this.#plan(),
+      pending: () => this.#scheduleFlush(),
     })
   }
 
-  #broker(node: string): NodeBroker {
-    let broker = this.#brokers.get(node)
-    if (broker === undefined) {
-      broker = this.#createBroker(node)
-      this.#brokers.set(node, broker)
+  #sender(node: string): NodeBroker {
+    let sender = this.#senders.get(node)
+    if (sender === undefined) {
+      sender = this.#createSender(node)
+      this.#senders.set(node, sender)
     }
-    return broker
+    return sender
   }
 
-  #createBroker(node: string): NodeBroker {
+  #createSender(node: string): NodeBroker {
     const { peers, clock, run } = this.#options
     const link = {
       send: (batch: Buffer) => peers.send(node as HostId, DELIVER, batch),
       bufferedBytes: () => peers.bufferedBytes(node as HostId, 'deliveries'),
       nowMs: () => clock.monotonic(),
-      pending: (broker: NodeBroker) => {
-        this.#pending.push(broker)
-        this.#plan()
+      pending: (sender: NodeBroker) => {
+        this.#pending.push(sender)
+        this.#scheduleFlush()
       },
       waiting: () => this.#retryLater(),
       dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
         this.#drop(reason, tenant, topic, qos, count),
-      passOn: (message: Unfinished) => this.#passOn(message),
+      passOn: (message: Unfinished) => this.#redeliver(message),
     }
     return new NodeBroker(node, run, link, this.#limits)
   }
 
-  /** The node may have it, or not: nobody else gets what is of QoS 2 [MQTT-4.8.2-5]. */
+  /**
+   * Handles a batch that RPC discarded. The node may have received it, so QoS 2 messages are not redelivered
+   * [MQTT-4.8.2-5].
+   */
   #discarded(batch: Buffer): void {
     const lost: Lost = (tenant, topic, qos, count) => this.#drop('link-lost', tenant, topic, qos, count)
     giveUp(batch, lost, (message) => {
       if (message.message.qos === 2 || this.#stopped) return false
-      this.#passOn(message)
+      this.#redeliver(message)
       return true
     })
   }
 
-  /** To another member of its group; not from inside of who gives it up. */
-  #passOn(unfinished: Unfinished, afterMs = 0): void {
+  /**
+   * Redelivers a message to another member of its group. Always asynchronous, so that it does not re-enter the caller.
+   */
+  #redeliver(unfinished: Unfinished, afterMs = 0): void {
     const { clock, passOn } = this.#options
     const { group, message } = unfinished
     const { topic, qos } = message
@@ -275,33 +292,33 @@ export class Deliveries implements OtherNodes, MetricSource {
       if (expirySeconds === 0) return this.#drop('expired', group.tenant, topic, qos, 1)
       passOn(unfinished, expirySeconds, (error) => {
         if (error === null) return
-        if (mayRepeat(error, qos) && !this.#stopped) this.#passOn(unfinished, AGAIN_MS)
+        if (mayRepeat(error, qos) && !this.#stopped) this.#redeliver(unfinished, REDELIVERY_RETRY_MS)
         else this.#drop('unroutable', group.tenant, topic, qos, 1)
       })
     })
   }
 
-  /** Nobody in particular gets it: the event names no client. */
+  /** Reports a drop. The event has no client id, because the receivers are not known here. */
   #drop(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void {
     this.#options.events.drop(reason, tenant, '', topic, qos, count)
   }
 
-  #plan(): void {
-    if (this.#planned) return
-    this.#planned = true
+  #scheduleFlush(): void {
+    if (this.#flushScheduled) return
+    this.#flushScheduled = true
     this.#options.peers.beforeFrames(() => this.#flush())
   }
 
   #flush(): void {
-    this.#planned = false
+    this.#flushScheduled = false
     const pending = this.#pending
     this.#pending = []
-    for (const broker of pending) broker.flush()
-    this.#arrivals.flush()
+    for (const sender of pending) sender.flush()
+    this.#barrier.flush()
     this.receipts.flush()
-    if (!this.#asksPending) return
-    this.#asksPending = false
-    this.#asks.flush()
+    if (!this.#dispatchPending) return
+    this.#dispatchPending = false
+    this.#dispatcher.flush()
   }
 
   #retryLater(): void {
@@ -311,9 +328,9 @@ export class Deliveries implements OtherNodes, MetricSource {
     clock.after(RETRY_MS, () => {
       this.#retrying = false
       let busy = false
-      for (const broker of this.#brokers.values()) {
-        if (broker.busy) broker.tick(clock.monotonic())
-        if (broker.busy) busy = true
+      for (const sender of this.#senders.values()) {
+        if (sender.busy) sender.tick(clock.monotonic())
+        if (sender.busy) busy = true
       }
       if (busy) this.#retryLater()
     })

@@ -1,7 +1,7 @@
 /**
- * Messages on their way to one other node: the batch of this turn, and what waits behind a link that is full.
+ * Sends messages to one other node. Holds the current turn's batch and the messages queued behind a full link.
  *
- * Hot path: {@link NodeBroker.send} for each message, without an allocation (bench/micro/deliver.ts).
+ * Hot path: {@link NodeBroker.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
  */
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
@@ -18,15 +18,18 @@ import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import { type BatchTopic, BatchWriter, type TopicNames, topicBlock } from './batch-writer.ts'
 
 export interface NodeLimits {
-  /** A batch, at most: it fits in a frame of a link. A larger message goes alone. */
+  /** Maximum batch size, chosen to fit in one RPC frame. A larger message gets a batch of its own. */
   batchBytes: number
-  /** What waits for the node beyond which QoS 0 is dropped. */
+  /** When more bytes than this are buffered for the node, QoS 0 messages are dropped. */
   qos0BytesMax: number
-  /** And beyond which QoS 1 and 2 wait. Less than the link's own bound, for others use the link too. */
+  /**
+   * When more bytes than this are buffered, QoS 1 and 2 messages wait. It is below the link's own limit, because the
+   * link is shared.
+   */
   heldBytesMax: number
-  /** Messages of QoS 1 and 2 that wait for that, in bytes; beyond, they are refused. */
+  /** Maximum bytes of waiting QoS 1 and 2 messages. Further ones are refused. */
   waitingBytesMax: number
-  /** How long one of them waits before it is refused. */
+  /** Maximum time that a message waits before it is refused. */
   waitMsMax: number
 }
 
@@ -38,26 +41,26 @@ export const NODE_LIMITS: NodeLimits = {
   waitMsMax: 10_000,
 }
 
-/** What a broker stands on. */
+/** The link and the callbacks that a sender depends on. */
 export interface NodeLink {
-  /** Takes a batch: the bytes are the caller's again when it returns. */
+  /** Sends a batch. The caller may reuse the buffer as soon as this returns. */
   send(batch: Buffer): SendResult
-  /** Bytes that the link holds for the node. */
+  /** Bytes buffered in the link. */
   bufferedBytes(): number
-  /** Monotonic. */
+  /** Monotonic time. */
   nowMs(): number
-  /** Something is to be flushed at the end of this turn. */
-  pending(broker: NodeBroker): void
-  /** Something waits: {@link NodeBroker.tick} is due soon. */
+  /** Schedules the sender's `flush` for the end of this event loop turn. */
+  pending(sender: NodeBroker): void
+  /** Schedules {@link NodeBroker.tick}, because messages are waiting. */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
-  /** The node never gets it: another member of its group does. */
+  /** Redelivers a message that cannot reach this node to another member of its group. */
   passOn(message: Unfinished): void
 }
 
 /**
- * `unknown`: its address is not known yet; QoS 1 and 2 wait for it. `gone`: its subscribers are gone with it, so nobody
- * waits for what is sent there.
+ * `unknown`: the node's address is not known yet, and QoS 1 and 2 messages wait for it. `gone`: the node is dead or has
+ * left, so it has no subscribers and publishers do not wait for it.
  */
 export type NodeState = 'unknown' | 'joined' | 'gone'
 
@@ -69,7 +72,7 @@ interface Waiting {
   done: (error: Error | null) => void
 }
 
-/** What a message costs while it waits, beside its bytes. */
+/** Estimated memory overhead of a waiting message. */
 const WAITING_BYTES = 200
 
 const scratch = new Publication()
@@ -81,14 +84,14 @@ export class NodeBroker {
   readonly #link: NodeLink
   readonly #limits: NodeLimits
   readonly #batch: BatchWriter
-  /** Batches that were accepted here, and that the link did not take. */
+  /** Accepted batches that the link has not taken yet. */
   #kept: Buffer[] = []
   #keptBytes = 0
   readonly #waiting = new Fifo<Waiting>()
   #waitingBytes = 0
-  /** What the link held when the batch was begun. */
+  /** Bytes buffered in the link when the current batch was started. */
   #linkBytes = 0
-  #planned = false
+  #flushScheduled = false
 
   constructor(node: string, run: number, link: NodeLink, limits: NodeLimits = NODE_LIMITS) {
     this.node = node
@@ -101,7 +104,7 @@ export class NodeBroker {
     return new NodeTopic(this, names)
   }
 
-  /** Bytes accepted here that the link does not have yet. */
+  /** Bytes accepted here and not yet handed to the link. */
   get heldBytes(): number {
     return this.#batch.bytes + this.#keptBytes
   }
@@ -157,11 +160,11 @@ export class NodeBroker {
 
   /** Hands the batch to the link. */
   flush(): void {
-    this.#planned = false
+    this.#flushScheduled = false
     if (!this.#batch.empty) this.#handOver()
   }
 
-  /** Tries again what waits, and refuses what has waited too long. */
+  /** Retries queued batches and waiting messages, and refuses messages that have waited too long. */
   tick(nowMs: number): void {
     this.#retryKept()
     if (this.state === 'joined') this.#admit()
@@ -177,13 +180,15 @@ export class NodeBroker {
     this.#admit()
   }
 
-  /** The node is dead or left: what waited for it is given up, and nobody waits for it any more. */
+  /**
+   * Called when the node is dead or has left. Drops or redelivers its pending messages and releases their publishers.
+   */
   gone(): void {
     this.state = 'gone'
-    if (!this.#batch.empty) this.#giveUp(this.#batch.take())
-    // Where nodes are replaced each day, most never come back.
+    if (!this.#batch.empty) this.#discard(this.#batch.take())
+    // Free the buffer: in a cluster whose nodes are replaced often, most never return.
     this.#batch.rest()
-    for (const batch of this.#kept) this.#giveUp(batch)
+    for (const batch of this.#kept) this.#discard(batch)
     this.#kept = []
     this.#keptBytes = 0
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
@@ -200,10 +205,10 @@ export class NodeBroker {
   }
 
   #hasRoom(size: number, bytesMax: number): boolean {
-    // The link is asked once a batch: within one only this broker adds to what waits.
+    // Query the link only once per batch. Within a batch, only this sender adds to it.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
     const held = this.#linkBytes + this.#batch.bytes + this.#keptBytes
-    // Where nothing waits, any one message is taken.
+    // If nothing is buffered, one message of any size is accepted.
     return held === 0 || held + size <= bytesMax
   }
 
@@ -212,8 +217,8 @@ export class NodeBroker {
       this.#handOver()
       this.#linkBytes = this.#link.bufferedBytes()
     }
-    if (this.#planned) return
-    this.#planned = true
+    if (this.#flushScheduled) return
+    this.#flushScheduled = true
     this.#link.pending(this)
   }
 
@@ -223,11 +228,12 @@ export class NodeBroker {
     const result = this.#kept.length > 0 ? 'buffer-full' : this.#link.send(batch)
     if (result === 'accepted') return
     if (result === 'buffer-full' || result === 'unknown-peer') {
-      // It was accepted, so it stays: others filled the link, or its peer is joined again in a moment.
+      // The messages were already accepted, so keep the batch. The link is full of other traffic, or the peer is about
+      // to rejoin.
       this.#kept.push(Buffer.from(batch))
       this.#keptBytes += batch.length
       this.#link.waiting()
-    } else this.#giveUp(batch, result === 'too-large' ? 'too-large' : 'link-lost')
+    } else this.#discard(batch, result === 'too-large' ? 'too-large' : 'link-lost')
   }
 
   #retryKept(): void {
@@ -235,14 +241,14 @@ export class NodeBroker {
     for (const batch of this.#kept) {
       const result = this.#link.send(batch)
       if (result === 'buffer-full' || result === 'unknown-peer') break
-      if (result !== 'accepted') this.#giveUp(batch)
+      if (result !== 'accepted') this.#discard(batch)
       taken++
       this.#keptBytes -= batch.length
     }
     if (taken > 0) this.#kept = this.#kept.slice(taken)
   }
 
-  /** Takes those that wait, in order, as far as there is room. */
+  /** Moves waiting messages into the batch, in order, while there is capacity. */
   #admit(): void {
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       scratch.fromMessage(first.message)
@@ -265,8 +271,8 @@ export class NodeBroker {
     this.#drop(topic, qos, 1)
     const what = `Cannot send to node "${this.node}"`
     if (this.state === 'joined')
-      return new BrokerError('OVERLOADED', `${what}: too much waits for it; send again later`)
-    return new BrokerError('UNAVAILABLE', `${what}: its address is not known; send again later`)
+      return new BrokerError('OVERLOADED', `${what}: its send buffer is full; try again later`)
+    return new BrokerError('UNAVAILABLE', `${what}: its address is not known yet; try again later`)
   }
 
   #drop(topic: NodeTopic, qos: QoS, count: number): void {
@@ -274,32 +280,32 @@ export class NodeBroker {
     this.#link.dropped(reason, topic.names.tenant as TenantId, topic.names.topic, qos, count)
   }
 
-  #giveUp(batch: Buffer, reason: DropReason = 'link-lost'): void {
+  #discard(batch: Buffer, reason: DropReason = 'link-lost'): void {
     const lost: Lost = (tenant, topic, qos, count) => this.#link.dropped(reason, tenant, topic, qos, count)
     giveUp(batch, lost, (message) => {
-      const isElsewhere = this.state === 'gone'
-      if (isElsewhere) this.#link.passOn(message)
-      return isElsewhere
+      const isRedelivered = this.state === 'gone'
+      if (isRedelivered) this.#link.passOn(message)
+      return isRedelivered
     })
   }
 }
 
-/** One topic's way to one other node. */
+/** The route for one topic to one other node. */
 export class NodeTopic implements NodeRoute, BatchTopic {
   readonly names: TopicNames
   readonly block: Uint8Array
   batch = 0
   number = 0
-  readonly #broker: NodeBroker
+  readonly #sender: NodeBroker
 
-  constructor(broker: NodeBroker, names: TopicNames) {
-    this.#broker = broker
+  constructor(sender: NodeBroker, names: TopicNames) {
+    this.#sender = sender
     this.names = names
     this.block = topicBlock(names)
   }
 
   send(publication: Publication): Sent {
-    return this.#broker.send(this, publication)
+    return this.#sender.send(this, publication)
   }
 
   sendPackets(
@@ -307,19 +313,19 @@ export class NodeTopic implements NodeRoute, BatchTopic {
     timestamp: number,
     packets: { version: ProtocolVersion; buffer: Buffer; start: number; end: number; count: number },
   ): void {
-    this.#broker.sendPackets(this, publisher, timestamp, packets)
+    this.#sender.sendPackets(this, publisher, timestamp, packets)
   }
 
   wait(message: Message, done: (error: Error | null) => void): void {
-    this.#broker.wait(this, message, done)
+    this.#sender.wait(this, message, done)
   }
 }
 
 export type Lost = (tenant: TenantId, topic: string, qos: QoS, count: number) => void
 
 /**
- * Calls back for each message of a batch that never gets there. What is for an ordered group, of QoS 1 or 2, may be passed on to
- * other members: it is lost where `passOn` says false.
+ * Handles each message of a batch that will not be delivered. A QoS 1 or 2 message for an ordered group is offered to
+ * `passOn`. All others, and those that `passOn` declines, are reported to `lost`.
  */
 export function giveUp(batch: Buffer, lost: Lost, passOn: (message: Unfinished) => boolean): void {
   const reader = new BatchReader()
@@ -345,7 +351,7 @@ function orderedGroupOf({ tenant, filters, group }: TopicNames): GroupKey | null
   return { tenant: tenant as TenantId, group: group.name, filter: filters[0]!, ordered: true }
 }
 
-/** A copy: the batch is somebody else's again. */
+/** Copies the current message out of the batch, whose buffer will be reused. */
 function messageIn(reader: BatchReader, topic: string, publisher: string): Message {
   const { batch, qos, retain, expirySeconds, timestamp } = reader
   const payload = Buffer.from(batch.subarray(reader.start, reader.end))

@@ -27,7 +27,7 @@ export class Receipts implements DeliveryReceipts {
   /** Lagging nodes, and whether a probe is in flight to them. */
   readonly #lagging = new Map<string, boolean>()
 
-  /** @param incarnation of this node */
+  /** @param incarnation this node's incarnation */
   constructor(incarnation: number, ports: ReceiptPorts) {
     this.#ports = ports
     this.#emptyBatch = Uint8Array.from(new BatchWriter(incarnation, HEADER_BYTES).take())
@@ -60,7 +60,7 @@ export class Receipts implements DeliveryReceipts {
     }
   }
 
-  /** The node is dead or has left. */
+  /** Called when the node is dead or has left. */
   forget(node: string): void {
     this.#lagging.delete(node)
   }

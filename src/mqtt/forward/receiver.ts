@@ -1,8 +1,8 @@
 /**
- * Messages of other nodes on their way to this node's subscribers.
+ * Delivers batches from other nodes to this node's subscribers.
  *
- * Hot path: a topic's subscribers are found by the bytes that name it, and stay found until one of them changes; a run of
- * packets is appended to plain subscribers as it came (bench/micro/deliver.ts).
+ * Hot path: a topic's subscribers are cached by its encoded bytes until a subscription changes. A run of QoS 0 packets
+ * is appended to plain subscribers unchanged (bench/micro/deliver.ts).
  */
 
 import { hlcToMs } from '../../base/hlc.ts'
@@ -22,43 +22,43 @@ import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import type { TopicNames } from './batch-writer.ts'
 import { ByteCache } from './byte-cache.ts'
 
-/** Topics whose subscribers are kept found: a power of two. */
+/** Cache sizes, which must be powers of two. */
 const TOPICS = 1 << 15
 const PUBLISHERS = 1 << 12
-/** Of the lists of their subscribers: beyond, all are found anew. */
-const FOUND_BYTES_MAX = 64 * 1024 * 1024
-/** Largest packet of MQTT, and of a batch. */
+/** Maximum memory of the cached subscriber lists. Above it, the cache is cleared. */
+const CACHE_BYTES_MAX = 64 * 1024 * 1024
+/** The largest packet that MQTT can encode. */
 const PACKET_BYTES_MAX = 268_435_460
 
 /** First byte of a PUBLISH without DUP and RETAIN. */
 const QOS0_PUBLISH = PACKET.PUBLISH << 4
 
-/** What became of a message for a group's member. */
+/** The response for each shared-group message: delivered, no member with capacity, or no member on this node. */
 export const OUTCOME = { taken: 0, full: 1, absent: 2 } as const
 
 export interface ReceiverParts {
   node: string
   table: LocalTable
-  /** Something that turns false when a subscription here changes that concerns the topic: a cached match. */
+  /** Returns a cached match whose `alive` turns false when a subscription matching the topic changes. */
   lifeOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
-  /** Milliseconds since 1970: for message expiry. */
+  /** Milliseconds since the Unix epoch, for message expiry. */
   nowMs: () => number
   dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) => void
-  /** Gives a message for an ordered group that has no member here any more to another one. */
+  /** Redelivers a message for an ordered group that no longer has a member on this node. */
   passOn: (message: Unfinished) => void
 }
 
-/** What a block of a batch means here. */
-class Received {
+/** A decoded topic block, with its cached local subscribers. */
+class ReceivedTopic {
   readonly names: TopicNames
   readonly tenant: TenantId
   readonly topicBytes: Uint8Array
   readonly #parts: ReceiverParts
   readonly #found: (bytes: number) => void
-  #life: { readonly alive: boolean } = { alive: false }
+  #match: { readonly alive: boolean } = { alive: false }
   #fanout: Fanout | null = null
 
-  /** @param found told of the memory of each list of subscribers */
+  /** @param found receives the estimated memory of each subscriber list that is built */
   constructor(names: TopicNames, parts: ReceiverParts, found: (bytes: number) => void) {
     this.#found = found
     this.names = names
@@ -68,10 +68,10 @@ class Received {
   }
 
   get fanout(): Fanout {
-    if (this.#fanout !== null && this.#life.alive) return this.#fanout
+    if (this.#fanout !== null && this.#match.alive) return this.#fanout
     const { names, tenant } = this
     const { node, table, lifeOf } = this.#parts
-    this.#life = lifeOf(tenant, names.topic)
+    this.#match = lifeOf(tenant, names.topic)
     const nodes = [{ node, filters: names.filters }]
     this.#fanout = new Fanout({ tenant, topic: names.topic, nodes, inboxes: [], groups: [], plugins: [] }, table, node)
     this.#found(this.#fanout.bytes)
@@ -79,7 +79,7 @@ class Received {
   }
 }
 
-// One of each serves all batches: a batch is handled to its end.
+// Shared by all batches, which is safe because each batch is handled synchronously.
 const reader = new BatchReader()
 const view = new PublishView()
 const publication = new Publication()
@@ -87,26 +87,26 @@ const publication = new Publication()
 export class Receiver {
   messages = 0
   delivered = 0
-  /** Batches of an earlier run of their sender. */
+  /** Number of batches ignored because they came from an earlier incarnation of the sender. */
   stale = 0
-  /** Batches that could not be read, or not to their end. */
+  /** Number of batches that were wholly or partly malformed. */
   malformed = 0
   readonly #parts: ReceiverParts
-  readonly #topics = new ByteCache<Received>(TOPICS)
-  #foundBytes = 0
+  readonly #topics = new ByteCache<ReceivedTopic>(TOPICS)
+  #cacheBytes = 0
   readonly #publishers = new ByteCache<string>(PUBLISHERS)
-  /** Of each node, the latest run that was heard of. */
-  readonly #runs = new Map<string, number>()
-  /** Topics of the batch at hand. */
-  readonly #numbered: Received[] = []
+  /** The highest incarnation seen from each node. */
+  readonly #incarnations = new Map<string, number>()
+  /** The topics of the current batch, by number. */
+  readonly #numbered: ReceivedTopic[] = []
 
   constructor(parts: ReceiverParts) {
     this.#parts = parts
   }
 
-  /** The node left for good: its runs need not be told apart any more. */
+  /** Drops the stored incarnation of a node that is dead or has left. */
   forget(node: string): void {
-    this.#runs.delete(node)
+    this.#incarnations.delete(node)
   }
 
   /** Delivers all messages of a batch. */
@@ -114,7 +114,10 @@ export class Receiver {
     this.#walk(from, batch, null)
   }
 
-  /** A batch of messages for members of groups: an {@link OUTCOME} for each; null where the batch is not for us. */
+  /**
+   * Delivers a batch of shared-group messages and returns an {@link OUTCOME} for each. Returns null if the batch is
+   * stale or malformed.
+   */
   asked(from: string, batch: Buffer): number[] | null {
     const outcomes: number[] = []
     return this.#walk(from, batch, outcomes) ? outcomes : null
@@ -122,12 +125,12 @@ export class Receiver {
 
   #walk(from: string, batch: Buffer, outcomes: number[] | null): boolean {
     if (!reader.begin(batch)) return this.#bad()
-    const run = this.#runs.get(from) ?? 0
+    const run = this.#incarnations.get(from) ?? 0
     if (reader.run < run) {
       this.stale++
       return false
     }
-    if (reader.run > run) this.#runs.set(from, reader.run)
+    if (reader.run > run) this.#incarnations.set(from, reader.run)
     this.#numbered.length = 0
     let publisher = ''
     for (;;) {
@@ -148,11 +151,14 @@ export class Receiver {
     }
   }
 
-  /** None counts for more than a quarter, so that also the topic of a million subscribers is kept. */
+  /**
+   * Accounts for a cached subscriber list. One list counts for at most a quarter of the limit, so that even a huge one
+   * can be cached.
+   */
   readonly #found = (bytes: number): void => {
-    this.#foundBytes += Math.min(bytes, FOUND_BYTES_MAX / 4)
-    if (this.#foundBytes <= FOUND_BYTES_MAX) return
-    this.#foundBytes = 0
+    this.#cacheBytes += Math.min(bytes, CACHE_BYTES_MAX / 4)
+    if (this.#cacheBytes <= CACHE_BYTES_MAX) return
+    this.#cacheBytes = 0
     this.#topics.clear()
   }
 
@@ -161,13 +167,13 @@ export class Receiver {
     return false
   }
 
-  #find(): Received | null {
+  #find(): ReceivedTopic | null {
     const { batch, start, end } = reader
     const known = this.#topics.find(batch, start, end)
     if (known !== null) return known
     const names = readTopicBlock(batch.subarray(start, end))
     if (names === null) return null
-    const topic = new Received(names, this.#parts, this.#found)
+    const topic = new ReceivedTopic(names, this.#parts, this.#found)
     if (checkTopicName(topic.topicBytes, 0, topic.topicBytes.length) !== 0) return null
     this.#topics.keep(batch, start, end, topic)
     return topic
@@ -182,7 +188,7 @@ export class Receiver {
     return publisher
   }
 
-  #message(topic: Received, publisher: string, outcomes: number[] | null): void {
+  #message(topic: ReceivedTopic, publisher: string, outcomes: number[] | null): void {
     this.messages++
     const expiry = this.#leftSeconds(reader.expirySeconds, reader.timestamp)
     if (expiry === 0) {
@@ -204,7 +210,7 @@ export class Receiver {
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)
-      else if (outcome !== OUTCOME.taken) this.#passOn(topic)
+      else if (outcome !== OUTCOME.taken) this.#redeliver(topic)
       return
     }
     const { fanout } = topic
@@ -213,8 +219,8 @@ export class Receiver {
     outcomes?.push(OUTCOME.taken)
   }
 
-  /** Its publisher's node has not heard yet that the last member here has left. */
-  #passOn({ tenant, names }: Received): void {
+  /** Redelivers or drops a group message whose sender did not know yet that the last local member had left. */
+  #redeliver({ tenant, names }: ReceivedTopic): void {
     const { qos, force } = reader
     if (qos === 0 || force) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
     const { name: group, ordered } = names.group!
@@ -222,19 +228,19 @@ export class Receiver {
     this.#parts.passOn({ group: key, message: publication.message(), astray: true })
   }
 
-  #toMember(topic: Received, evenWithoutRoom: boolean): number {
+  #toMember(topic: ReceivedTopic, ignoreCapacity: boolean): number {
     const { group, filters } = topic.names
     const local = this.#parts.table.group(topic.tenant, group!.name, filters[0]!, group!.ordered)
     if (local === undefined) return OUTCOME.absent
-    const chosen = pickLocalMember(local, publication.publisher, evenWithoutRoom)
+    const chosen = pickLocalMember(local, publication.publisher, ignoreCapacity)
     if (chosen === null) return OUTCOME.full
     this.delivered++
     giveMember(local, publication, chosen)
     return OUTCOME.taken
   }
 
-  /** A run of QoS 0 packets. False where they are something else. */
-  #packets(topic: Received, publisher: string): boolean {
+  /** Delivers a run of raw QoS 0 packets. Returns false if they are invalid. */
+  #packets(topic: ReceivedTopic, publisher: string): boolean {
     const { batch, start, end, version, count, timestamp } = reader
     const packets = batch.subarray(start, end)
     const largest = largestPlain(packets, topic.topicBytes)
@@ -257,8 +263,8 @@ export class Receiver {
     return true
   }
 
-  /** For those who need a packet of their own, or another wire format. */
-  #oneByOne(packets: Buffer, topic: Received, publisher: string): void {
+  /** Delivers a run packet by packet, for subscribers that need individual encoding or another protocol version. */
+  #oneByOne(packets: Buffer, topic: ReceivedTopic, publisher: string): void {
     const { version, timestamp } = reader
     const frames = new FrameReader(PACKET_BYTES_MAX)
     frames.push(packets)
@@ -277,8 +283,8 @@ export class Receiver {
 }
 
 /**
- * Size of the largest of `reader.count` packets that any subscriber of their wire format may get as they are; -1 where
- * one is none, or there are not so many.
+ * Validates `reader.count` packets for unchanged forwarding and returns the size of the largest. Returns -1 if one is
+ * invalid or the count is wrong.
  */
 function largestPlain(packets: Buffer, topic: Uint8Array): number {
   const frames = new FrameReader(PACKET_BYTES_MAX)
@@ -288,7 +294,7 @@ function largestPlain(packets: Buffer, topic: Uint8Array): number {
     if (frames.next() !== FRAME_READY || frames.first !== QOS0_PUBLISH) return -1
     const { start, body, end } = frames
     if (parsePublish(view, packets, QOS0_PUBLISH, start, body, end, reader.version) !== 0) return -1
-    // What changes on the way must not travel as it came.
+    // Topic aliases and expiry intervals change at each hop, so they are not allowed in raw packets.
     if (view.topicAlias !== 0 || view.messageExpirySeconds >= 0) return -1
     if (!equalBytes(topic, packets, view.topicStart, view.topicEnd)) return -1
     largest = Math.max(largest, end - start)

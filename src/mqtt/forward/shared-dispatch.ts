@@ -9,12 +9,12 @@ import { type BatchTopic, BatchWriter, topicBlock } from './batch-writer.ts'
 import { OUTCOME } from './receiver.ts'
 
 export interface GroupAsksLimits {
-  /** Messages under way, and their bytes; beyond, they are refused. */
+  /** Maximum pending messages and their bytes. Further messages are refused. */
   messagesMax: number
   bytesMax: number
-  /** A batch, at most. */
+  /** Maximum batch size. */
   batchBytes: number
-  /** How long a node that had no room is not asked again. */
+  /** How long a node is skipped after it reported no capacity. */
   restMs: number
 }
 
@@ -26,37 +26,37 @@ export const GROUP_ASKS_LIMITS: GroupAsksLimits = {
 }
 
 export interface GroupAsksLink {
-  /** Monotonic. */
+  /** Monotonic time. */
   nowMs(): number
-  /** False for a node that is out of reach. */
+  /** False if the node is unreachable. */
   reaches(node: string): boolean
-  /** Asks a node; the batch is copied before it returns. Answers an {@link OUTCOME} for each message, or an error. */
+  /** Sends a batch, copying it before returning. The callback gets an {@link OUTCOME} for each message, or an error. */
   request(
     node: string,
     batch: Uint8Array,
     answered: (error: BrokerError | null, outcomes: Uint8Array | null) => void,
   ): void
-  /** {@link GroupAsks.flush} is due at the end of this turn. */
+  /** Schedules {@link GroupAsks.flush} for the end of this event loop turn. */
   pending(): void
-  /** Nobody has the message, or it is not known. */
+  /** Reports a message that was not delivered, or whose outcome is unknown. */
   lost(reason: DropReason, message: GroupMessage): void
 }
 
-interface Asked {
+interface Offer {
   what: GroupMessage
   bytes: number
-  /** Nodes that are not asked again. */
+  /** Nodes that this message was already offered to. */
   tried: string[]
-  /** Of those, the ones that have members, without room. */
+  /** The tried nodes that have members but no capacity. */
   full: string[]
-  /** The node is to take it, whether it has room or not. */
+  /** True if the node must take the message even without capacity. */
   force: boolean
 }
 
 interface Batch {
   writer: BatchWriter
   topics: Map<MatchedGroup, BatchTopic>
-  asked: Asked[]
+  asked: Offer[]
 }
 
 const MESSAGE_BYTES = 400
@@ -64,11 +64,12 @@ const MESSAGE_BYTES = 400
 const scratch = new Publication()
 
 /**
- * Messages of QoS 1 and 2 for unordered shared groups with members on other nodes: a node is asked, and chooses a member
- * that has room; where it has none, another one is asked. When nobody has room, somebody takes it all the same.
+ * Dispatches QoS 1 and 2 messages of unordered shared groups to members on other nodes. A message is offered to one
+ * node, which picks a member with capacity. If it has none, the next node is tried. If no member has capacity, one is
+ * forced to take it.
  *
- * Where the outcome is unknown (the node died, or did not answer), QoS 1 goes to another node, for it may come twice;
- * QoS 2 is given up and counted, for it may not [MQTT-4.8.2-5].
+ * If the outcome is unknown because the node died or timed out, QoS 1 goes to another node, since it allows duplicates.
+ * QoS 2 is dropped and counted [MQTT-4.8.2-5].
  */
 export class GroupAsks {
   refused = 0
@@ -78,10 +79,10 @@ export class GroupAsks {
   readonly #random: Random
   readonly #run: number
   readonly #limits: GroupAsksLimits
-  /** Of this turn, by node; as many as there are nodes. */
+  /** The current turn's batch for each node. */
   readonly #batches = new Map<string, Batch>()
-  /** Until when the members on a node have no room, as far as is known. */
-  readonly #resting = new WeakMap<MatchedGroup, Map<string, number>>()
+  /** For each group and node, until when the node is assumed to have no capacity. */
+  readonly #skippedUntil = new WeakMap<MatchedGroup, Map<string, number>>()
   #messages = 0
   #bytes = 0
 
@@ -92,18 +93,18 @@ export class GroupAsks {
     this.#limits = limits
   }
 
-  /** Messages whose member is not known yet. */
+  /** Number of messages that no member has accepted yet. */
   get underWay(): number {
     return this.#messages
   }
 
   credit(node: string, group: MatchedGroup): number {
     if (!this.#link.reaches(node)) return 0
-    const untilMs = this.#resting.get(group)?.get(node)
+    const untilMs = this.#skippedUntil.get(group)?.get(node)
     return untilMs === undefined || untilMs <= this.#link.nowMs() ? 1 : 0
   }
 
-  /** False where too much is under way. */
+  /** Starts dispatching a message. Returns false if too many are pending. */
   ask(what: GroupMessage): boolean {
     const { message } = what
     const bytes = MESSAGE_BYTES + message.payload.length + message.properties.length + message.topic.length
@@ -118,17 +119,17 @@ export class GroupAsks {
     return true
   }
 
-  /** Sends what was gathered in this turn. */
+  /** Sends the batches collected in this turn. */
   flush(): void {
     for (const node of this.#batches.keys()) this.#send(node)
   }
 
-  /** The node is dead or left. */
+  /** Called when the node is dead or has left. */
   forget(node: string): void {
     if (this.#batches.get(node)?.asked.length === 0) this.#batches.delete(node)
   }
 
-  #next(asked: Asked): void {
+  #next(asked: Offer): void {
     const { what, tried } = asked
     const member = pickMember(what.group.members, {
       ...{ ordered: false, publisherKey: '', random: this.#random, localNode: '' },
@@ -137,15 +138,15 @@ export class GroupAsks {
     if (member?.kind === 'node') return this.#add(member.node, asked)
     this.#done(asked)
     if (what.takeHere(what.message)) return
-    const rest = this.#someoneFull(asked)
+    const rest = this.#findFullNode(asked)
     if (rest === null) return this.#link.lost('unroutable', what)
     this.#messages++
     this.#bytes += asked.bytes
     this.#add(rest, { ...asked, force: true })
   }
 
-  /** A node whose members had no room now or a moment ago. */
-  #someoneFull({ what, tried, full }: Asked): string | null {
+  /** Returns a reachable node that has members but recently had no capacity, or null. */
+  #findFullNode({ what, tried, full }: Offer): string | null {
     for (const member of what.group.members) {
       if (member.kind !== 'node' || !this.#link.reaches(member.node)) continue
       if (full.includes(member.node) || !tried.includes(member.node)) return member.node
@@ -153,7 +154,7 @@ export class GroupAsks {
     return null
   }
 
-  #add(node: string, asked: Asked): void {
+  #add(node: string, asked: Offer): void {
     const { message, group, tenant } = asked.what
     let batch = this.#batches.get(node)
     if (batch === undefined) {
@@ -185,42 +186,42 @@ export class GroupAsks {
     this.asked += asked.length
     batch.asked = []
     batch.topics.clear()
-    this.#link.request(node, batch.writer.take(), (error, outcomes) => this.#answered(node, asked, error, outcomes))
+    this.#link.request(node, batch.writer.take(), (error, outcomes) => this.#onResponse(node, asked, error, outcomes))
   }
 
-  #answered(node: string, batch: Asked[], error: BrokerError | null, outcomes: Uint8Array | null): void {
+  #onResponse(node: string, batch: Offer[], error: BrokerError | null, outcomes: Uint8Array | null): void {
     for (let i = 0; i < batch.length; i++) {
       const asked = batch[i]!
       const outcome = outcomes?.[i]
       if (outcome === OUTCOME.taken) this.#done(asked)
-      else if (asked.force) this.#give(asked)
+      else if (asked.force) this.#drop(asked)
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {
-        this.#rest(node, asked.what.group)
+        this.#skip(node, asked.what.group)
         if (outcome === OUTCOME.full) asked.full.push(node)
-        this.#again(asked)
+        this.#offerAgain(asked)
       } else if (asked.what.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')) {
-        this.#again(asked)
-      } else this.#give(asked)
+        this.#offerAgain(asked)
+      } else this.#drop(asked)
     }
   }
 
-  #again(asked: Asked): void {
+  #offerAgain(asked: Offer): void {
     this.askedAgain++
     this.#next(asked)
   }
 
-  #rest(node: string, group: MatchedGroup): void {
-    let resting = this.#resting.get(group)
-    if (resting === undefined) this.#resting.set(group, (resting = new Map()))
+  #skip(node: string, group: MatchedGroup): void {
+    let resting = this.#skippedUntil.get(group)
+    if (resting === undefined) this.#skippedUntil.set(group, (resting = new Map()))
     resting.set(node, this.#link.nowMs() + this.#limits.restMs)
   }
 
-  #give(asked: Asked): void {
+  #drop(asked: Offer): void {
     this.#done(asked)
     this.#link.lost('link-lost', asked.what)
   }
 
-  #done(asked: Asked): void {
+  #done(asked: Offer): void {
     this.#messages--
     this.#bytes -= asked.bytes
   }

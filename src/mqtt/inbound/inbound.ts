@@ -1,8 +1,9 @@
 /**
- * Publishes of one client on their way in: topic, permission, receive maximum, and the answers in their order.
+ * Handles one client's incoming publishes: resolves the topic, checks permissions and Receive Maximum, routes the
+ * message and sends the acknowledgements in order.
  *
- * Hot path: a QoS 0 PUBLISH to plain local subscribers takes no allocation here; consecutive ones with the same targets
- * go on as one range of bytes (0.07 instead of 0.19 us a message, bench: `pairs`, `fan-out`).
+ * Hot path: a QoS 0 PUBLISH to plain local subscribers allocates nothing here. Consecutive ones with the same targets
+ * form a "run", which is forwarded as one byte range (0.07 instead of 0.19 µs per message, bench: `pairs`, `fan-out`).
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -36,16 +37,19 @@ import { PublishGate } from './publish-authorizer.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
 
-/** A run of packets for another node, at most: it fits in a frame beside others. */
-const FAR_RUN_BYTES_MAX = 16 * 1024
+/** Maximum size of a run of packets that goes to another node, so that it fits in an RPC frame with other messages. */
+const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
-/** So many clients may have all the bytes under way that one may have; then each has fewer. */
-const CLIENTS_IN_FULL = 4
+/**
+ * When pending publishes on this node exceed this many times the per-client byte limit, the per-client limit is
+ * reduced.
+ */
+const NODE_BACKLOG_FACTOR = 4
 
-/** After a publish has waited for the match lease in vain, those behind it fail without waiting for this long. */
+/** After a wait for the match lease has timed out, the client's next publishes fail immediately for this long. */
 const NO_LEASE_MS = 1_000
 
-// One of each serves all connections: packets are handled one at a time, to the end.
+// Shared by all connections, which is safe because each packet is handled synchronously.
 const view = new PublishView()
 const publication = new Publication()
 
@@ -53,29 +57,30 @@ export class Intake {
   readonly #connection: Connection
   readonly #front: FrontEnd
   readonly #acks: AckOrder
-  /** QoS 2 packet ids of a transient session, between PUBLISH and PUBREL. */
+  /** Packet ids of a clean session's QoS 2 publishes, from PUBLISH until PUBREL. */
   readonly received = new IdSet()
-  /** QoS 2 packet ids between the PUBREC of this connection and PUBREL. */
+  /** QoS 2 packet ids for which this connection has sent PUBREC and awaits PUBREL. */
   readonly #recorded = new IdSet()
-  /** Publishes whose outcome is not known yet. */
+  /** Number of publishes whose outcome is not known yet. */
   unanswered = 0
-  #unansweredBytes = 0
+  #pendingBytes = 0
   /** Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /** The last failure to get the match lease. */
   #noLease: { error: Error; untilMs: number } | null = null
   /** Null stands for a topic name that was refused. */
   readonly #aliases: InboundAliases<TopicSlot | null> | null
-  #gate: PublishGate | null = null
-  /** Of the permissions that {@link PublishGate} was made for. */
+  #authorizer: PublishGate | null = null
+  /** The ACL version for which the {@link PublishGate} was created. */
   #generation = 0
   #lastSlot: TopicSlot | null = null
-  /** Publishes that may be under way. */
-  readonly #underWayMax: number
-  /** Null: messages go on as they came. */
+  /** Maximum in-flight publishes from this client. */
+  readonly #inFlightMax: number
+  /** Null if no plugin rewrites user properties. */
   readonly #userProperties: UserPropertiesPlugin | null
 
-  // Consecutive QoS 0 packets that go to the same subscribers unchanged: [start, end) of one buffer.
+  // The current run: consecutive QoS 0 packets that go unchanged to the same subscribers, as [start, end) of one
+  // buffer.
   #runFanout: Fanout | null = null
   #runSlot: TopicSlot | null = null
   #runBuffer: Buffer | null = null
@@ -83,55 +88,58 @@ export class Intake {
   #runEnd = 0
   #runCount = 0
 
-  /** For a session that was just opened. */
+  /** The connection's session must already be open. */
   constructor(connection: Connection) {
     this.#connection = connection
     this.#front = connection.front
-    this.#acks = new AckOrder((type, packetId, reason) => this.#answer(type, packetId, reason))
+    this.#acks = new AckOrder((type, packetId, reason) => this.#writeAck(type, packetId, reason))
     const agreement = connection.session.agreement!
-    this.#underWayMax = agreement.version === 5 ? agreement.receiveMaximum : this.#front.limits.inFlight3Max
+    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#front.limits.inFlight3Max
     this.#userProperties = this.#front.userProperties ?? null
     this.#aliases = agreement.topicAliasMax > 0 ? new InboundAliases(agreement.topicAliasMax) : null
     this.permissionsChanged(connection.session.identity!.permissions)
   }
 
-  /** So many answers have left that a client which had to wait for them is read again. */
+  /** True once pending publishes have fallen to half their limits, so that paused reads may resume. */
   get isReadOn(): boolean {
-    return this.#acks.waiting < this.#underWayMax / 2 && this.#unansweredBytes <= this.#unansweredBytesMax / 2
+    return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax / 2
   }
 
-  /** Less where all clients together wait for much: what is taken on has to be stored or sent within its time. */
-  get #unansweredBytesMax(): number {
+  /**
+   * The limit on this client's pending payload bytes. It shrinks when the node is backlogged, so that accepted
+   * publishes finish before they time out.
+   */
+  get #pendingBytesMax(): number {
     const { inFlightBytesMax } = this.#front.limits
-    const isMuch = this.#front.counters.unansweredBytes > inFlightBytesMax * CLIENTS_IN_FULL
-    return isMuch ? inFlightBytesMax / 16 : inFlightBytesMax
+    const isBacklogged = this.#front.counters.unansweredBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
+    return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
   }
 
   permissionsChanged(permissions: Permissions): void {
     this.#generation = this.#front.auth.generation
-    this.#gate = permissions.all ? null : new PublishGate(permissions)
+    this.#authorizer = permissions.all ? null : new PublishGate(permissions)
   }
 
   onPublish(reader: FrameReader): void {
     const version = this.#connection.version
     const failure = parsePublish(view, reader.buffer, reader.first, reader.start, reader.body, reader.end, version)
-    if (failure !== 0) return this.#connection.fail(failure, 'PUBLISH is malformed')
+    if (failure !== 0) return this.#connection.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
-    // Its routes were just searched for, which takes long where thousands of filters match.
-    if (slot.entry.derived === null) this.#lookAtTurn()
+    // The topic was just matched against the routes, which is slow if thousands of filters match.
+    if (slot.entry.derived === null) this.#yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
       if (this.#isOverReceiveMaximum(reader)) return
       this.#refusals?.read(view.packetId, slot.entry.topic, view.dup, this.#acks.nextTicket)
     }
-    if (slot.reserved) return this.#unsure(slot, false)
+    if (slot.reserved) return this.#denyOrAwait(slot, false)
     if (this.#generation !== this.#front.auth.generation) {
       this.permissionsChanged(this.#connection.session.identity!.permissions)
     }
-    if (this.#gate !== null) {
-      const allowed = this.#gate.check(slot.entry.topic, view.qos as QoS, view.retain)
-      if (allowed !== true) return this.#unsure(slot, allowed)
+    if (this.#authorizer !== null) {
+      const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
+      if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
     // Checked only for a topic that has not been routed yet, which keeps it off the hot path.
     if (slot.entry.derived === null && view.qos === 0 && this.#front.dist.isStarting?.(this.#connection.tenant)) {
@@ -141,28 +149,32 @@ export class Intake {
     else this.#publish(slot)
   }
 
-  /** One packet can cost what thousands of others do: where the turn is used up, the next one waits for a later turn. */
-  #lookAtTurn(): void {
+  /**
+   * Pauses reads if the turn's time budget is used up. Called for expensive packets, which can cost as much as
+   * thousands of normal ones.
+   */
+  #yieldIfExhausted(): void {
     const { turn } = this.#front
     if (this.#connection.blocked || !turn.exhausted()) return
     this.#connection.block()
     turn.later(this.#connection)
   }
 
-  /** The way of most messages. */
+  /** Routes a QoS 0 publish without RETAIN, the most common case. */
   #publishQos0(slot: TopicSlot, version: ProtocolVersion): void {
     const fanout = this.#front.router.fanout(slot.entry)
-    if (fanout.wide) this.#lookAtTurn()
+    if (fanout.wide) this.#yieldIfExhausted()
     if (fanout.transientOnly && fanout.special.length === 0 && !fanout.watch.messages) {
       const others = version === 5 ? fanout.plain3 : fanout.plain5
       const size = view.end - view.frameStart
-      const far = fanout.remotes.length > 0
-      // What expires may wait on a link: it does not travel as it came.
-      const asIs = view.topicAlias === 0 && (!far || view.messageExpirySeconds < 0) && this.#userProperties === null
+      const remote = fanout.remotes.length > 0
+      // A message with an expiry is not forwarded as raw bytes, because its interval must be reduced by the time it
+      // waits on a link.
+      const asIs = view.topicAlias === 0 && (!remote || view.messageExpirySeconds < 0) && this.#userProperties === null
       if (others.length === 0 && asIs && size <= fanout.packetBytesMax) {
         const joins = this.#runFanout === fanout && this.#runEnd === view.frameStart && this.#runBuffer === view.buffer
         const full =
-          this.#runCount >= this.#connection.use.runMax || (far && view.end - this.#runStart > FAR_RUN_BYTES_MAX)
+          this.#runCount >= this.#connection.use.runMax || (remote && view.end - this.#runStart > REMOTE_RUN_BYTES_MAX)
         if (joins && !full) {
           this.#runEnd = view.end
           this.#runCount++
@@ -194,7 +206,7 @@ export class Intake {
     this.#runCount = 1
   }
 
-  /** Sends what {@link onPublish} gathered. Called at the end of a read and before any other packet is handled. */
+  /** Delivers the current run of QoS 0 packets. Called at the end of a read and before any other packet is handled. */
   endRun(): void {
     const fanout = this.#runFanout
     if (fanout === null) return
@@ -228,7 +240,7 @@ export class Intake {
     for (const route of fanout.remotes) route.sendPackets(clientId, timestamp, packets)
   }
 
-  /** QoS 1 and 2, and everything with RETAIN. */
+  /** Routes a publish with QoS 1, QoS 2 or RETAIN. */
   #publish(slot: TopicSlot): void {
     this.endRun()
     this.#count()
@@ -245,7 +257,7 @@ export class Intake {
     if (qos === 2 && !this.#isNewQos2(slot, packetId)) return
     this.#fill(slot)
     const fanout = router.fanout(slot.entry)
-    if (fanout.wide) this.#lookAtTurn()
+    if (fanout.wide) this.#yieldIfExhausted()
     if (fanout.localOnly && !view.retain) {
       deliverLocal(publication, fanout)
       this.#connection.traffic.answers.observe(0)
@@ -260,17 +272,20 @@ export class Intake {
     router.publish(this.#connection.tenant, publication, slot.entry, null, settle, this.#connection)
   }
 
-  /** Keeps the place of an answer; call back once with the outcome. Also used by the persistent QoS 2 path. */
+  /**
+   * Reserves the acknowledgement's place in the order. Returns a callback that must be called once with the outcome of
+   * the publish.
+   */
   expectAnswer(type: number, packetId: number, topic: string, bytes: number): Published {
     const ticket = this.#acks.open(type, packetId)
     const { session, traffic } = this.#connection
     const readAtMs = session.heardAtMs
     this.unanswered++
-    this.#unansweredBytes += bytes
+    this.#pendingBytes += bytes
     this.#front.counters.unansweredBytes += bytes
     return (error, matched) => {
       this.unanswered--
-      this.#unansweredBytes -= bytes
+      this.#pendingBytes -= bytes
       this.#front.counters.unansweredBytes -= bytes
       traffic.answers.observe((this.#front.clock.monotonic() - readAtMs) / 1_000)
       const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
@@ -287,13 +302,16 @@ export class Intake {
     }
   }
 
-  /** Tells the outcome of a publish that nobody waits for; does nothing where nobody listens to each message. */
+  /**
+   * Returns a callback that emits the events for a publish that needs no pending acknowledgement. It is a no-op unless
+   * per-message events are enabled.
+   */
   told(topic: string, bytes: number, qos = 0): Published {
     if (!this.#front.events.messages) return ignore
     return (error, matched) => this.#connection.control.reports.published({ topic, qos, bytes }, error, matched)
   }
 
-  /** True for a QoS 2 packet id that a transient session may route now. */
+  /** Returns true if the caller should route this QoS 2 publish. Handles duplicates and persistent sessions itself. */
   #isNewQos2(slot: TopicSlot, packetId: number): boolean {
     if (this.#connection.control.owner !== null && this.#connection.control.persistent) {
       this.#fill(slot)
@@ -301,34 +319,37 @@ export class Intake {
       return false
     }
     if (this.received.has(packetId)) {
-      this.#acks.ready(PACKET.PUBREC, packetId, 0) // [MQTT-4.3.3-10]: answered again, not routed again
+      this.#acks.ready(PACKET.PUBREC, packetId, 0) // [MQTT-4.3.3-10]: acknowledged again, not routed again
       return false
     }
     this.received.add(packetId)
     return true
   }
 
-  /** PUBREL came: the packet id is free again. False where it was not in use. */
+  /** Frees a packet id on PUBREL. Returns false if it was not in use. */
   released(packetId: number): boolean {
     this.#recorded.delete(packetId)
     return this.received.delete(packetId)
   }
 
-  #answer(type: number, packetId: number, reasonCode: number): void {
+  #writeAck(type: number, packetId: number, reasonCode: number): void {
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
     else if (type === PACKET.PUBREC) this.#connection.control.refusedQos2(packetId)
     this.#refusals?.acknowledged(packetId)
     this.#connection.writeAnswer(type, packetId, reasonCode)
   }
 
-  /** Counts what the client has to count (MQTT 5.0 4.9): from PUBLISH to PUBACK, a failed PUBREC, or PUBREL. */
+  /**
+   * Enforces the in-flight limits, and returns true if the publish must not be handled now. As in MQTT 5.0 4.9, a
+   * publish is in flight until its PUBACK, failed PUBREC or PUBREL.
+   */
   #isOverReceiveMaximum(reader: FrameReader): boolean {
-    const underWay = this.#acks.waiting + this.#recorded.size
-    const bytes = this.#unansweredBytes + view.end - view.payloadStart
-    const heavy = this.#unansweredBytes > 0 && bytes > this.#unansweredBytesMax
-    if (!heavy && (underWay < this.#underWayMax || this.#recorded.has(view.packetId))) return false
+    const inFlight = this.#acks.waiting + this.#recorded.size
+    const bytes = this.#pendingBytes + view.end - view.payloadStart
+    const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax
+    if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false
     if (this.#acks.waiting > 0) {
-      // 3.x has no receive maximum, and many clients of version 5 disregard it: one that waits for us is read later.
+      // Pause instead of disconnecting: MQTT 3.x has no Receive Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
       this.#connection.control.whenAnswered()
       return true
@@ -336,12 +357,12 @@ export class Intake {
     if (this.#connection.version < 5) return false
     this.#connection.fail(
       REASON.RECEIVE_MAXIMUM_EXCEEDED,
-      'More publishes under way than the announced receive maximum',
+      'Too many unacknowledged publishes: Receive Maximum exceeded',
     )
     return true
   }
 
-  /** The packet at hand; those of a run are counted at its end. */
+  /** Counts the current packet. Packets in a run are counted when the run ends. */
   #count(): void {
     const size = view.end - view.frameStart
     this.#connection.traffic.receive(view.qos, 1, size)
@@ -361,7 +382,7 @@ export class Intake {
     if (this.#userProperties !== null) this.#customize(this.#userProperties)
   }
 
-  /** Puts the user properties in that the plugin wants subscribers to see. */
+  /** Replaces the message's user properties with those that the plugin returns. */
   #customize(plugin: UserPropertiesPlugin): void {
     const { tenant, clientId, session } = this.#connection
     const { topic, properties } = publication
@@ -375,7 +396,7 @@ export class Intake {
     publication.fromMessage({ ...publication.message(), properties: encodeForwarded({ ...given, userProperties }) })
   }
 
-  /** Finds routes by the topic's bytes; null where the packet was refused. */
+  /** Looks up the routes by the topic's bytes. Returns null if the topic is invalid and the publish was refused. */
   #findSlot(): TopicSlot | null {
     const last = this.#lastSlot
     if (last?.entry.alive && equalBytes(last.bytes, view.buffer, view.topicStart, view.topicEnd)) return last
@@ -392,40 +413,40 @@ export class Intake {
     const aliases = this.#aliases
     if (view.topicStart < view.topicEnd) {
       const slot = this.#findSlot()
-      // Also a refused one: the alias does not stand for its topic of before any more (MQTT 5.0 3.3.2.3.4).
+      // A refused topic also replaces the alias, so that it no longer maps to its old topic (MQTT 5.0 3.3.2.3.4).
       if (aliases?.set(view.topicAlias, slot) || slot === null) return slot
     } else {
       const known = aliases?.get(view.topicAlias)
       if (known === null) {
-        this.#refusePublish(REASON.TOPIC_NAME_INVALID, 'The topic alias stands for a topic name that is not valid')
+        this.#refusePublish(REASON.TOPIC_NAME_INVALID, 'The topic alias refers to an invalid topic name')
         return null
       }
       if (known !== undefined) return known.entry.alive ? known : this.#renew(known)
       if (view.topicAlias <= (this.#connection.session.agreement?.topicAliasMax ?? 0)) {
-        this.#connection.fail(REASON.PROTOCOL_ERROR, 'A topic alias that was never set')
+        this.#connection.fail(REASON.PROTOCOL_ERROR, 'The topic alias has not been set')
         return null
       }
     }
-    this.#connection.fail(REASON.TOPIC_ALIAS_INVALID, 'The topic alias is over the announced maximum')
+    this.#connection.fail(REASON.TOPIC_ALIAS_INVALID, 'The topic alias exceeds the Topic Alias Maximum')
     return null
   }
 
-  /** The routes behind an alias changed. */
+  /** Matches an aliased topic again after its routes have changed. */
   #renew(slot: TopicSlot): TopicSlot {
     const fresh = { ...slot, entry: this.#front.router.match(this.#connection.tenant, slot.entry.topic) }
     this.#aliases!.set(view.topicAlias, fresh)
     return fresh
   }
 
-  /** The tenant's settings that concern single messages. */
+  /** Checks the publish against the tenant's settings. Refuses it and returns false if it violates one. */
   #isAcceptable(slot: TopicSlot): boolean {
     const settings = this.#connection.session.settings!
     if (view.qos > settings.maximumQos) {
-      this.#connection.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS is over the announced maximum') // [MQTT-3.2.2-11]
+      this.#connection.fail(REASON.QOS_NOT_SUPPORTED, 'The QoS exceeds the Maximum QoS') // [MQTT-3.2.2-11]
       return false
     }
     if (view.retain && !settings.retainEnabled) {
-      this.#connection.fail(REASON.RETAIN_NOT_SUPPORTED, 'RETAIN is not available') // [MQTT-3.2.2-14]
+      this.#connection.fail(REASON.RETAIN_NOT_SUPPORTED, 'Retained messages are disabled') // [MQTT-3.2.2-14]
       return false
     }
     if (slot.hasControlCharacters && settings.rejectControlCharacters) {
@@ -433,17 +454,20 @@ export class Intake {
       return false
     }
     const checked = view.payloadFormat === 1 && settings.payloadFormatValidation
-    // A payload may hold U+0000, which a string of the protocol may not (MQTT 5.0 3.3.2.3.2).
+    // Unlike a protocol string, a UTF-8 payload may contain U+0000 (MQTT 5.0 3.3.2.3.2).
     if (!checked || isUtf8(view.buffer.subarray(view.payloadStart, view.end))) return true
-    this.#refusePublish(REASON.PAYLOAD_FORMAT_INVALID, 'The payload is not UTF-8 as its format says')
+    this.#refusePublish(
+      REASON.PAYLOAD_FORMAT_INVALID,
+      'The payload is not valid UTF-8, although its Payload Format Indicator is 1',
+    )
     return false
   }
 
-  /** The permission is not known to be granted: denied, or to be awaited. */
-  #unsure(slot: TopicSlot, allowed: false | null | Promise<PublishDecision>): void {
+  /** Handles a publish that was denied, or whose authorization is pending or has failed. */
+  #denyOrAwait(slot: TopicSlot, allowed: false | null | Promise<PublishDecision>): void {
     this.#count()
     if (allowed === false) return this.#deny(slot.entry.topic, view.qos as QoS, view.packetId)
-    // The packet is kept while the answer is awaited; nothing overtakes it, because nothing is read.
+    // Copy the message and pause reads during the wait, so that no later packet overtakes it.
     this.endRun()
     const { qos, packetId, dup } = view
     this.#fill(slot)
@@ -458,7 +482,10 @@ export class Intake {
     })
   }
 
-  /** A subscription may have been answered that is not known here: the packet is kept as in {@link #unsure}. */
+  /**
+   * Holds a publish, with reads paused, until this node has the match lease. Without it, the node might miss a
+   * subscription that was already acknowledged.
+   */
   #awaitRoutes(slot: TopicSlot): void {
     const { packetId, dup } = view
     this.#fill(slot)
@@ -483,7 +510,7 @@ export class Intake {
     if (this.#refusals !== null) return this.#refusals
     const { control, version } = this.#connection
     const store = version === 5 && control.persistent ? refusalStore(this.#front.inbox, control.owner!) : null
-    this.#refusals = new RefusedPublishes(store, this.#underWayMax)
+    this.#refusals = new RefusedPublishes(store, this.#inFlightMax)
     return this.#refusals
   }
 
@@ -521,7 +548,7 @@ export class Intake {
   }
 
   #refuseLate({ qos, topic, payload }: Message, packetId: number, error: Error): void {
-    // [MQTT-4.3.3-10]: it was routed before
+    // [MQTT-4.3.3-10]: this duplicate was already routed.
     if (qos === 2 && this.received.has(packetId)) return this.#acks.ready(PACKET.PUBREC, packetId, 0)
     this.expectAnswer(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, topic, payload.length)(error, 0)
   }
@@ -536,7 +563,7 @@ export class Intake {
       this.#front.events.drop('unavailable', tenant, clientId, topic, qos)
       return this.#connection.unblock()
     }
-    const error = new BrokerError('UNAVAILABLE', 'Authorization is not available now')
+    const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
     control.reports.published({ topic, qos, bytes: payload.length }, error, 0)
     this.#front.clock.after(RETRY_DELAY_MS, () => void control.leave(error.reasonCode, error.message))
   }
@@ -550,11 +577,14 @@ export class Intake {
       { topic, qos },
     )
     this.#front.events.drop('not-authorized', this.#connection.tenant, this.#connection.clientId, topic, qos)
-    // MQTT 3.1.1 3.3.5: a 3.x publisher gets its ordinary answer.
+    // MQTT 3.1.1 3.3.5: an MQTT 3.x publisher gets a normal acknowledgement.
     if (qos > 0) this.#acks.ready(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, REASON.NOT_AUTHORIZED)
   }
 
-  /** A PUBLISH that is well formed and not acceptable: QoS 1 and 2 are answered, QoS 0 ends the connection. */
+  /**
+   * Refuses a well-formed but unacceptable PUBLISH. MQTT 5 gets a negative acknowledgement for QoS 1 and 2 where the
+   * reason allows one. Otherwise the connection is closed.
+   */
   #refusePublish(reasonCode: number, reason: string): void {
     const answerable = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
     if (view.qos === 0 || !answerable || this.#connection.version < 5) return this.#connection.fail(reasonCode, reason)

@@ -1,16 +1,16 @@
 import type { QoS } from '../../base/message.ts'
 import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 
-/** Topics remembered for one connection. */
+/** Maximum cached topics per connection and QoS. */
 const TOPICS_MAX = 128
 
 /**
- * May this client publish there? Grants are remembered by topic, so that a client that repeats its topics asks the
- * plugin once; the gate is made anew when the plugin's generation changes.
+ * Authorizes a client's publishes and caches the granted topics, so that a repeated topic is checked only once. The
+ * owner replaces it when the ACL changes.
  */
 export class PublishGate {
   readonly #permissions: Permissions
-  /** By QoS. */
+  /** Granted topics, indexed by QoS. */
   readonly #granted = [new Set<string>(), new Set<string>(), new Set<string>()] as const
 
   constructor(permissions: Permissions) {

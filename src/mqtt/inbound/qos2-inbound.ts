@@ -6,36 +6,38 @@ import { hashKey } from '../client-registry/hash.ts'
 import { PACKET } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 
-/** A publish on its way. */
-interface Numbered {
-  /** Its place among those of the connection. */
+/** A QoS 2 publish in progress. */
+interface PendingPublish {
+  /** Its position among the connection's publishes. */
   at: number
   packetId: number
   message: Message
 }
 
-interface Failure extends Numbered {
+interface Failure extends PendingPublish {
   error: Error
-  /** Where the client is not told, it comes again under its number. */
+  /** True if the publish number stays bound to the packet id, so that a retransmission reuses it. */
   keepsNumber: boolean
 }
 
 /**
- * QoS 2 from a persistent session: the number of each publish is committed before it is routed, so that inboxes know it
- * when it comes again.
+ * Handles QoS 2 publishes of a persistent session. Each gets a publish number, which is committed before the message is
+ * routed, so that inboxes can drop a retransmission as a duplicate.
  *
- * Those that wait until they may be matched are given up with the connection, and their numbers with them, and so is all
- * that came after one that was given up. The client sends all of them again: nothing that came later has gone before, and
- * they are new to everybody. An MQTT 5 client gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its
- * later publishes in order.
+ * When the connection closes, publishes that still wait for the match lease are abandoned and their numbers released,
+ * and so are all later ones. The client retransmits them in order, and no subscriber has seen them. An MQTT 5 client
+ * gets a negative PUBREC for each failure, and `refused-publishes.ts` keeps its later publishes in order.
  */
 export class NumberedPublishes {
   readonly #connection: Connection
   readonly #waiting = new Set<(error: Error) => void>()
-  /** Those whose client is yet to be told, by packet id. */
+  /** Failed publishes whose negative PUBREC has not been sent yet, by packet id. */
   readonly #failed = new Map<number, Failure>()
-  /** The first one that comes again, all those behind it too: they must not overtake it. */
-  #givenUp: Failure | null = null
+  /**
+   * The earliest failed publish that the client will retransmit. All later ones fail too, so that they cannot overtake
+   * it.
+   */
+  #firstAbandoned: Failure | null = null
 
   constructor(connection: Connection) {
     this.#connection = connection
@@ -43,7 +45,7 @@ export class NumberedPublishes {
 
   receive(owner: Owner, packetId: number, message: Message, dup: boolean): void {
     const { front, intake, tenant } = this.#connection
-    const publish: Numbered = { at: intake.nextPosition, packetId, message }
+    const publish: PendingPublish = { at: intake.nextPosition, packetId, message }
     const settle = intake.expectAnswer(PACKET.PUBREC, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
       this.#fail({ ...publish, error, keepsNumber })
@@ -55,10 +57,10 @@ export class NumberedPublishes {
           if (!assigned.repeated) front.inbox.release(owner, packetId).catch(() => {})
           fail(error, assigned.repeated)
         }
-        this.#whenFree(publish, refuse, () => {
+        this.#whenRoutable(publish, refuse, () => {
           this.#connection.publishedFar = true
           front.router.publishKept(tenant, message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
-            // Somebody may have it.
+            // Some subscribers may already have the message, so it keeps its number.
             if (error !== null) fail(error, true)
             else settle(null, matched)
           })
@@ -69,46 +71,53 @@ export class NumberedPublishes {
     )
   }
 
-  /** The client is told that a publish failed, in its turn. It may not hear it: its connection ends, and it sends it again. */
+  /**
+   * Records that a negative PUBREC is being sent. The client may never receive it and retransmit, so the number stays
+   * bound to the message's digest.
+   */
   told(owner: Owner, packetId: number): void {
     const failure = this.#failed.get(packetId)
     this.#failed.delete(packetId)
-    if (failure === undefined || !this.#tells) return
+    if (failure === undefined || !this.#canSendRefusal) return
     if (failure.keepsNumber)
       this.#connection.front.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
   }
 
-  /** The connection is gone; its session is not given up yet. */
+  /** Fails all waiting publishes. Called after the connection closed and before its session is detached. */
   close(): void {
-    const error = new BrokerError('CANCELLED', 'Cannot route a publish: its connection is gone')
+    const error = new BrokerError('CANCELLED', 'Cannot route a publish: the connection is closed')
     for (const refuse of [...this.#waiting]) refuse(error)
   }
 
   #fail(failure: Failure): void {
     this.#failed.set(failure.packetId, failure)
-    // Where the client is told, it goes on as it likes.
-    if (!this.#tells && failure.at < (this.#givenUp?.at ?? Number.POSITIVE_INFINITY)) this.#givenUp = failure
+    // A client that gets a negative PUBREC does not retransmit, so later publishes may continue.
+    if (!this.#canSendRefusal && failure.at < (this.#firstAbandoned?.at ?? Number.POSITIVE_INFINITY))
+      this.#firstAbandoned = failure
   }
 
-  /** Why a publish may not go on: it would overtake one that comes again, or may. */
-  #failedBefore({ at, packetId, message }: Numbered): Error | null {
-    if (this.#givenUp !== null && this.#givenUp.at < at) return this.#givenUp.error
+  /**
+   * Returns an error if routing this publish could overtake an earlier one that may be retransmitted, and null
+   * otherwise.
+   */
+  #failedBefore({ at, packetId, message }: PendingPublish): Error | null {
+    if (this.#firstAbandoned !== null && this.#firstAbandoned.at < at) return this.#firstAbandoned.error
     return this.#connection.intake.refusalFor(packetId, message.topic, at)
   }
 
-  get #tells(): boolean {
+  get #canSendRefusal(): boolean {
     return this.#connection.version === 5 && this.#connection.session.state === 'open'
   }
 
-  /** Calls one of both: when the message may be matched, and nothing before it has failed. */
-  #whenFree(publish: Numbered, refuse: (error: Error) => void, go: () => void): void {
+  /** Calls `route` once this node has the match lease and no earlier publish has failed. Otherwise calls `refuse`. */
+  #whenRoutable(publish: PendingPublish, refuse: (error: Error) => void, route: () => void): void {
     const { front, tenant } = this.#connection
     const before = this.#failedBefore(publish)
     if (before !== null) return refuse(before)
     const end = (error: Error | null) => {
       if (!this.#waiting.delete(end)) return
       const reason = error ?? this.#failedBefore(publish)
-      if (reason === null) go()
+      if (reason === null) route()
       else refuse(reason)
     }
     this.#waiting.add(end)
@@ -116,7 +125,10 @@ export class NumberedPublishes {
   }
 }
 
-/** 32 bits, unsigned. */
+/**
+ * An unsigned 32-bit hash of topic and payload, which tells a retransmission from a new message with the same packet
+ * id.
+ */
 export function digestOf({ topic, payload }: Message): number {
   return (hashKey(topic) ^ hashBytes(payload, 0, payload.length)) >>> 0
 }

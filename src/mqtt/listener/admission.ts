@@ -1,7 +1,7 @@
-/** Connections open in the whole process, counted by all listeners together. */
+/** Counts the open connections of the process, across all listeners. */
 export class Admission {
   open = 0
-  /** May be changed while running: the connections that are open stay. */
+  /** May be changed at run time. Lowering it closes no connection. */
   connectionsMax: number
 
   constructor(connectionsMax: number) {
@@ -9,10 +9,7 @@ export class Admission {
   }
 }
 
-/**
- * How many may enter a second: `ratePerSecond` on average, and as many at once after a quiet second.
- * Time is an argument.
- */
+/** Limits new connections to `ratePerSecond`, with one second of burst. The caller passes the time. */
 export class TokenBucket {
   readonly ratePerSecond: number
   #tokens: number
@@ -24,7 +21,7 @@ export class TokenBucket {
     this.#filledAtMs = nowMs
   }
 
-  /** True where one more may enter. @param nowMs monotonic */
+  /** Takes one token, or returns false if none is left. `nowMs` is monotonic. */
   take(nowMs: number): boolean {
     if (this.#tokens < 1) this.#fill(nowMs)
     if (this.#tokens < 1) return false

@@ -82,7 +82,7 @@ export class CertificateReloader implements MetricSource {
   collect(sink: MetricSink): void {
     const { endpoint } = this.#options
     for (const [file, expiresAtMs] of this.#expiries()) {
-      const help = 'Earliest expiry in the certificate chain or CA bundle in use, in seconds since 1970'
+      const help = 'Earliest expiry in the certificate chain or CA bundle in use, as a Unix timestamp'
       sink.gauge('flockmq_certificate_expires_timestamp_seconds', help, expiresAtMs / 1_000, { endpoint, file })
     }
     const { certificateReloads, certificateReloadsFailed } = this.#counters
@@ -107,7 +107,7 @@ export class CertificateReloader implements MetricSource {
       if (expiresAtMs > clock.now()) continue
       const fields = { endpoint, path: files[file], ended: new Date(expiresAtMs).toISOString() }
       if (file === 'ca') logger.warn(fields, 'A CA certificate has expired: certificates that it issued are refused')
-      else logger.warn(fields, 'The certificate has ended, and clients refuse it: replace its files')
+      else logger.warn(fields, 'The certificate has expired, so clients will reject it: replace its files')
     }
   }
 
@@ -124,10 +124,10 @@ export class CertificateReloader implements MetricSource {
     this.#stamp = stamp
     try {
       await this.reload()
-      logger.info({ endpoint }, 'New certificates are in use')
+      logger.info({ endpoint }, 'Reloaded TLS certificates')
     } catch (error) {
       const fields = { endpoint, error: (error as Error).message }
-      logger.warn(fields, 'Cannot use the changed certificates: the old ones stay')
+      logger.warn(fields, 'Cannot reload TLS certificates: keeping the previous ones')
     }
   }
 }

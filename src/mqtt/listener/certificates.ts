@@ -7,30 +7,33 @@ import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnch
 
 const TICKET_KEYS_BYTES = 48
 
-/** Paths of the PEM files of a port. */
+/** Paths of an endpoint's PEM files. */
 export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca'>
 
-/** What the files say, checked: the key belongs to the certificate. */
+/** The validated contents of the PEM files. The key is known to match the certificate. */
 export interface Credentials {
   cert: Buffer
   key: Buffer
   /** Every CA in this bundle is trusted, also an intermediate without its root. */
   ca: Buffer | null
-  /** New with each reading, and of this port alone: a session is resumed in whichever process its client comes to. */
+  /**
+   * TLS session ticket keys, generated per listener at each load. They are shared with the TLS processes, so any of
+   * them can resume a session.
+   */
   ticketKeys: Buffer
-  /** When the certificate ends, in milliseconds since 1970. */
+  /** Expiry of the certificate, in milliseconds since the Unix epoch. */
   expiresAtMs: number
   /** The earliest expiry among the certificate and the intermediates sent with it. */
   chainExpiresAtMs: number
   /** The earliest expiry in `ca`. */
   caExpiresAtMs: number | null
-  /** Changes when one of the files does. */
+  /** A fingerprint of the files' metadata that changes when one of them does. */
   stamp: string
 }
 
 /**
- * Reads and checks the PEM files. Rejects with CONFIG_INVALID, one sentence that names the file.
- * @param place key of the configuration above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
+ * Reads and validates the PEM files. Rejects with CONFIG_INVALID and a message that names the file.
+ * @param place the configuration key above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
  */
 export async function loadCredentials(place: string, tls: PemFiles): Promise<Credentials> {
   const stamp = await stampOf(tls)
@@ -68,7 +71,10 @@ export async function loadCredentials(place: string, tls: PemFiles): Promise<Cre
   }
 }
 
-/** Time and size of the files, which links are followed to; a file that cannot be seen is a stamp of its own. */
+/**
+ * Returns a fingerprint of the files' times, sizes and inodes, following symlinks. An unreadable file has a distinct
+ * value.
+ */
 export async function stampOf(tls: PemFiles): Promise<string> {
   const paths = [tls.cert, tls.key, tls.ca].filter((path) => path !== null)
   const stamps = await Promise.all(
@@ -83,7 +89,7 @@ export async function stampOf(tls: PemFiles): Promise<string> {
 }
 
 async function readPem(place: string, option: string, path: string | null): Promise<Buffer> {
-  if (path === null) throw invalid(place, `tls.${option}: is needed: the path of a PEM file`)
+  if (path === null) throw invalid(place, `tls.${option}: is required: the path of a PEM file`)
   try {
     return await readFile(path)
   } catch (error) {
@@ -120,7 +126,10 @@ function invalid(place: string, problem: string, cause?: unknown): BrokerError {
   return new BrokerError('CONFIG_INVALID', `${place}.${problem}`, { cause })
 }
 
-/** What is told of a verified client certificate. A field that its subject holds several times says nothing, and is left out. */
+/**
+ * Extracts the fields of a verified client certificate. A subject field that occurs more than once is ambiguous and is
+ * omitted.
+ */
 export function describeCertificate(peer: PeerCertificate): CertificateInfo {
   const subject: Record<string, string> = {}
   for (const [field, value] of Object.entries(peer.subject ?? {})) {
@@ -131,7 +140,10 @@ export function describeCertificate(peer: PeerCertificate): CertificateInfo {
 
 const SUBJECT_FIELDS = { none: null, cn: 'CN', o: 'O', ou: 'OU' } as const
 
-/** The tenant that a certificate names, empty where it names none; null: it is not asked. */
+/**
+ * Returns the tenant named by a certificate, or '' if the field is missing. Returns null if there is no certificate or
+ * `tenantFromCert` is off.
+ */
 export function tenantOf(certificate: CertificateInfo | null, from: TlsOptions['tenantFromCert']): string | null {
   const field = SUBJECT_FIELDS[from]
   if (field === null || certificate === null) return null

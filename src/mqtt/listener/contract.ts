@@ -2,22 +2,27 @@ import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 
 /**
- * What an MQTT connection uses of its socket, whatever carries it. The handlers are slots, not an event emitter: the
- * connection assigns them within the call that gives it the transport, and reading begins after that call.
+ * A byte stream to a client, independent of TCP, TLS or WebSocket. The handlers are plain fields instead of an event
+ * emitter. The connection must assign them in the call that gives it the transport, because reading starts after that
+ * call.
  */
 export interface Transport {
-  /** Bytes that arrived. The buffer is shared by all connections: it is valid only during the call, copy what stays. */
+  /**
+   * Receives input. The buffer is shared by all connections and valid only during the call, so copy what must be kept.
+   */
   onData: (buffer: Buffer) => void
-  /** Called once, last of all, also after {@link end} and {@link destroy}. Null where nothing went wrong. */
+  /**
+   * Called once as the last callback, even after {@link end} or {@link destroy}. The error is null for a clean close.
+   */
   onClose: (error: Error | null) => void
-  /** Everything was taken, after a {@link write} that answered false; now and then without one. */
+  /** Called when all output is sent after a {@link write} returned false. May also be called spuriously. */
   onDrain: () => void
   /**
-   * Hands bytes over; the caller batches and calls once a turn. They must not change until {@link writableBytes} is 0.
-   * False: wait for {@link onDrain}. After the end it does nothing and answers false.
+   * Writes bytes, which must not be modified until {@link writableBytes} is 0. Callers should batch and write once per
+   * turn. Returns false if the caller should wait for {@link onDrain}, or if the transport has ended.
    */
   write(buffer: Buffer): boolean
-  /** Bytes not yet handed to the kernel: at 0 the caller may use its buffers again. */
+  /** Bytes not yet handed to the kernel. At 0 the caller may reuse its buffers. */
   readonly writableBytes: number
   /**
    * No {@link onData} from now until {@link resume}; a peer that goes away is not noticed meanwhile. The exception is a failed
@@ -26,11 +31,11 @@ export interface Transport {
   pause(): void
   resume(): void
   /**
-   * Sends what waits and `buffer`, then closes. What still arrives is thrown away, unless {@link onData} is set anew. Destroys
-   * after a bounded time.
+   * Sends the pending output and `buffer`, then closes. Further input is discarded unless {@link onData} is set again.
+   * The transport is destroyed after a timeout.
    */
   end(buffer?: Buffer): void
-  /** Closes at once; what waits is dropped. */
+  /** Closes immediately and drops pending output. */
   destroy(): void
   setNoDelay(on: boolean): void
 }
@@ -39,23 +44,29 @@ export interface Transport {
 export interface ConnectionInfo {
   readonly listener: string
   readonly type: ListenerType
-  /** The client's: from the PROXY header if one is required, or from a trusted `X-Forwarded-For`. Empty for a unix socket. */
+  /**
+   * The client's address: from the PROXY header if one is required, or from a trusted `X-Forwarded-For`. Empty for a
+   * unix socket.
+   */
   readonly remoteAddress: string
   /** 0 if unknown. */
   readonly remotePort: number
-  /** True under TLS. */
+  /** True if the connection uses TLS. */
   readonly secure: boolean
-  /** The client's certificate, verified against `tls.ca`; null where there is none. */
+  /** The client's certificate, verified against `tls.ca`, or null if there is none. */
   readonly certificate: CertificateInfo | null
-  /** What `tls.tenantFromCert` picks of it, empty where that is not there; null: it picks nothing. */
+  /**
+   * The tenant taken from the certificate by `tls.tenantFromCert`. Empty if the field is missing, and null if the
+   * option does not apply.
+   */
   readonly certificateTenant: string | null
-  /** Of the accepted socket, on the context's monotonic clock: the CONNECT timeout runs from here. */
+  /** Monotonic time at which the socket was accepted. The CONNECT timeout starts here. */
   readonly acceptedAtMs: number
 }
 
 export interface CertificateInfo {
   commonName: string
-  /** Fields of the subject by short name, such as `O`; of several values of one field the first. */
+  /** Subject fields by short name, such as `O`. Fields that occur more than once are omitted. */
   subject: Record<string, string>
   /** SHA-256, hexadecimal with colons. */
   fingerprint: string
@@ -68,22 +79,25 @@ export interface ListenerOptions {
   name: string
   type: ListenerType
   host: string
-  /** 0 takes any free one. */
+  /** 0 picks a free port. */
   port: number
-  /** URL path of ws and wss, file of a unix socket. */
+  /** The URL path for ws and wss, or the file path for a unix socket. */
   path: string | null
   backlog: number
   proxyProtocol: 'off' | 'required'
-  /** Connections open at a time on this listener; null = no bound of its own. */
+  /** Maximum open connections on this listener, or null if only the node's limit applies. */
   connectionsMax: number | null
   tls: TlsOptions
-  /** Origins from which browsers may open a WebSocket; absent or empty = all. Clients that send none are let in. */
+  /**
+   * Origins from which browsers may open a WebSocket. Absent or empty allows all. Clients that send no origin are
+   * always accepted.
+   */
   origins?: readonly string[]
-  /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` is believed; absent or empty = none. */
+  /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` is trusted. Absent or empty trusts none. */
   trustedProxies?: readonly string[]
 }
 
-/** PEM files; changed ones are read again without a restart. */
+/** Paths of PEM files. Changed files are reloaded without a restart. */
 export interface TlsOptions {
   cert: string | null
   key: string | null
@@ -92,12 +106,12 @@ export interface TlsOptions {
   tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
 }
 
-/** What handshakes need, in whichever process they are. */
+/** What the handshake stages need, in the node or in a TLS process. */
 export interface StageContext {
   clock: Clock
-  /** From the accepted socket to the end of the PROXY header, TLS and WebSocket handshakes. */
+  /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. */
   handshakeTimeoutMs: number
-  /** TLS handshakes under way at a time on each listener; the others wait, unread. */
+  /** Maximum concurrent TLS handshakes per listener. Further connections wait without being read. */
   handshakesMax: number
 }
 
@@ -105,42 +119,44 @@ export interface StageContext {
 export interface Listener {
   readonly name: string
   readonly type: ListenerType
-  /** `host:port` with the port it got, or the path of the unix socket. */
+  /** `host:port` with the actual port, or the path of the unix socket. */
   readonly address: string
   /** 0 for a unix socket. */
   readonly port: number
   readonly counters: Readonly<ListenerCounters>
   /** Expiry and reload metrics; null without TLS. */
   readonly certificates: MetricSource | null
-  /** Reads the certificates again; rejects, and keeps the old ones, where they are not usable. */
+  /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
   reloadCertificates(): Promise<void>
-  /** Takes no more connections and drops unfinished handshakes. Transports stay open: they are the caller's. */
+  /**
+   * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
+   */
   close(): Promise<void>
 }
 
-/** Plain numbers, read when somebody scrapes. */
+/** A listener's metrics, kept as plain fields and read at scrape time. */
 export interface ListenerCounters extends CertificateCounters {
-  /** Sockets that were let in. */
+  /** Sockets accepted within the limits. */
   accepted: number
   /** Sockets open now, handshakes included. */
   open: number
-  /** Handshakes under way now, waiting ones included. */
+  /** Handshakes in progress or waiting to start. */
   handshaking: number
   refusedRate: number
   refusedConnections: number
-  /** The kernel could not give a socket: mostly too few open files. */
+  /** Failed `accept` calls, usually because of the open file limit. */
   acceptErrors: number
   proxyMalformed: number
   tlsFailed: number
-  /** Not a WebSocket request, or with the wrong path, origin or subprotocol. */
+  /** HTTP requests that were not a WebSocket upgrade, or had the wrong path, origin or subprotocol. */
   httpRefused: number
   handshakeTimeouts: number
-  /** The client went away before its handshake was complete. */
+  /** Handshakes during which the client disconnected. */
   handshakeAborted: number
 }
 
 export interface CertificateCounters {
-  /** Of the certificate in use, in milliseconds since 1970; 0 = there is none. */
+  /** Expiry of the certificate in use, in milliseconds since the Unix epoch, or 0 if there is none. */
   certificateExpiresAtMs: number
   certificateReloads: number
   certificateReloadsFailed: number

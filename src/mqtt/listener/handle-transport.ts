@@ -1,10 +1,11 @@
 /**
- * A transport over the bare handle of a TCP or unix socket, for as long as the kernel takes all that is written. With the first
- * byte that has to wait the handle gets its `net.Socket`, and {@link SocketTransport} goes on.
+ * A transport over the bare libuv handle of a TCP or unix socket, used while the kernel accepts every write
+ * synchronously. When a write would block, the handle is wrapped in a `net.Socket` and {@link SocketTransport} takes
+ * over.
  *
- * Hot path: every byte in and out passes here. All connections read into one buffer, because libuv reads and calls back in one
- * go and the reader keeps nothing (13 % less CPU). A socket and its stream would be a third of what a connection holds, and of what
- * opening it costs (bench: `connect`, `idle`, `isolation storm`).
+ * Hot path: every byte passes here. All connections read into one buffer, which is safe because libuv calls back
+ * synchronously and the reader keeps no reference (13 % less CPU). A `net.Socket` with its stream would account for a
+ * third of a connection's memory and setup time (bench: `connect`, `idle`, `isolation storm`).
  */
 import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
@@ -17,18 +18,21 @@ const READ_BYTES = 64 * 1024
 const FINAL_READS_MAX = 128
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 
-/** Its callbacks are the same functions for all connections, and find theirs by this. */
+/** A handle that points back to its transport, so that all connections can share the same callback functions. */
 type OwnedHandle = Handle & { transport: HandleTransport }
 
 export class HandleTransport extends SocketTransport {
-  /** Null: closed, or the socket's. Its number is somebody else's as soon as it is closed. */
+  /**
+   * Null once closed or owned by a `net.Socket`. The file descriptor must not be used then, because it may have been
+   * reused.
+   */
   #handle: OwnedHandle | null
   #hasSocket = false
   readonly #fd: number
   #reading = false
   readonly #released: () => void
 
-  /** Reading begins with {@link start}. @param released called once it is closed, before `onClose` */
+  /** Reading begins with {@link start}. `released` is called on close, before `onClose`. */
   constructor(handle: Handle, released: () => void) {
     super()
     const owned = handle as OwnedHandle
@@ -40,7 +44,7 @@ export class HandleTransport extends SocketTransport {
     handle.onread = onRead
   }
 
-  /** From now on all goes through a socket. Once, and only while it is open. */
+  /** Switches to a `net.Socket`. May be called only once, and only while the transport is open. */
   toSocket(): Socket {
     this.#read(false)
     const callback = (length: number) => {
@@ -89,7 +93,7 @@ export class HandleTransport extends SocketTransport {
     else this.#handle?.setNoDelay?.(on)
   }
 
-  /** @param length bytes in the shared buffer, or an error of libuv */
+  /** @param length the number of bytes in the shared buffer, or a negative libuv error */
   handleRead(length: number): void {
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
     else if (length < 0) this.#close(errorOf(length))
@@ -156,7 +160,7 @@ function onClosed(this: Handle): void {
   transport.handleClosed()
 }
 
-/** Null: it is only the end of the stream. */
+/** Converts a libuv status to an error. Returns null for a normal end of stream. */
 function errorOf(status: number): Error | null {
   const code = getSystemErrorName(status)
   return code === 'EOF' ? null : Object.assign(new Error(`read ${code}`), { code })

@@ -2,10 +2,10 @@ import type { Socket } from 'node:net'
 import type { CertificateInfo, Transport } from './contract.ts'
 import type { SocketTransport } from './socket-transport.ts'
 
-/** Why a connection never became a transport. */
+/** Why a handshake failed. Each value is also the name of a listener counter. */
 export type HandshakeFailure = 'proxyMalformed' | 'tlsFailed' | 'httpRefused' | 'handshakeTimeouts' | 'handshakeAborted'
 
-/** What is known of a connection before it says anything in MQTT. */
+/** What is known about a connection before its first MQTT packet. */
 export interface Origin {
   readonly acceptedAtMs: number
   remoteAddress: string
@@ -13,22 +13,25 @@ export interface Origin {
   certificate: CertificateInfo | null
 }
 
-/** How a handshake ends. */
+/** Receives the result of a handshake. */
 export interface Outcome {
-  /** The transport's slots are to be set within the call. */
+  /** The handshake succeeded. The transport's handlers must be set within this call. */
   opened(transport: Transport, origin: Origin): void
-  /** Its socket is closed. `reason` is for the log; it is null for a TCP health check and at shutdown. */
+  /**
+   * The handshake failed and its socket is closed. `reason` is for the log; it is null for a TCP health check and at
+   * shutdown.
+   */
   failed(failure: HandshakeFailure, remoteAddress: string, reason: string | null): void
 }
 
-/** What an accepted socket goes through before it carries MQTT: PROXY header, TLS, WebSocket, as the type needs. */
+/** The state of an accepted socket during its PROXY, TLS and WebSocket handshakes. */
 export interface Handshake extends Origin {
-  /** The accepted one, below TLS. */
+  /** The raw accepted socket, below TLS. */
   readonly socket: Socket
-  /** Present where the accepted socket itself will carry MQTT. */
+  /** Set if the raw socket itself will carry MQTT, without TLS or WebSocket. */
   readonly transport: SocketTransport | null
   readonly outcome: Outcome
-  /** What went wrong first; counted when the socket is closed. */
+  /** The first failure. It is counted when the socket closes. */
   failure: HandshakeFailure | null
   /** Explains `failure` in the log. */
   reason: string | null
@@ -53,7 +56,7 @@ export function fail(handshake: Handshake, failure: HandshakeFailure, reason: st
   handshake.socket.destroy()
 }
 
-/** The address without the IPv6 dress that a dual-stack socket gives to IPv4. */
+/** Strips the `::ffff:` prefix that a dual-stack socket adds to IPv4 addresses. */
 export function plainAddress(address: string | undefined): string {
   if (address === undefined) return ''
   return address.startsWith('::ffff:') && address.includes('.') ? address.slice(7) : address

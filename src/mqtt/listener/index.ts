@@ -8,8 +8,8 @@ export { ListenerMetrics } from './metrics.ts'
 export { Offload } from './tls-offload/offload.ts'
 
 /**
- * Opens all listeners or none. `handler` gets each connection once it may speak MQTT; it must set the transport's
- * slots within the call. Rejects with CONFIG_INVALID and one sentence that names the option.
+ * Opens all listeners, or none if one fails. `handler` gets each connection after its handshakes, and must set the
+ * transport's handlers within the call. Rejects with CONFIG_INVALID and a message that names the option.
  */
 export async function openListeners(
   options: readonly ListenerOptions[],

@@ -23,7 +23,7 @@ import type { Port } from './tls-offload/messages.ts'
 import type { Offload } from './tls-offload/offload.ts'
 import { clearUnixPath } from './unix-path.ts'
 
-/** The kernel asks a silent peer whether it is still there: a client without keep-alive may have gone for ever. */
+/** TCP keep-alive idle time. It detects dead peers that have disabled MQTT keep-alive. */
 const TCP_KEEPALIVE_SECONDS = 60
 const ERROR_LOG_MS = 10_000
 const nothing = () => {}
@@ -43,21 +43,23 @@ export interface ListenerContext extends StageContext {
   logger: Logger
   /** Shared by all listeners of the process. */
   admission: Admission
-  /** New connections a second on each listener, with a burst of one second; the others are closed at once. */
+  /**
+   * Maximum new connections per second on each listener, with one second of burst. Further ones are closed immediately.
+   */
   connectionRatePerSecond: number
-  /** Takes TLS clients that come in a rush. Default: this thread serves all. */
+  /** Takes over TLS clients during a connection burst. By default, this thread serves all of them. */
   offload?: Pick<Offload, 'take'> | null
-  /** How often certificate files are looked at; default 10 s. */
+  /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
-  /** Runs it as soon as there is time for another connection. Default: at once. */
+  /** Schedules the handling of an accepted socket. Default: immediately. */
   pace?: (accept: () => void) => void
-  /** False: none of Node's internals (`node-internals.ts`). Default true. */
+  /** False avoids all use of Node's internals (`node-internals.ts`). Default true. */
   bareHandles?: boolean
 }
 
 /**
- * One open port. Each accepted socket passes, as its type needs: limits, PROXY header, TLS, WebSocket; what comes out
- * is a transport for the handler.
+ * One listening port. Each accepted socket passes the connection limits and then the PROXY, TLS and WebSocket stages
+ * that apply. The resulting transport goes to the handler.
  */
 export class OpenListener implements Listener {
   readonly name: string
@@ -69,7 +71,7 @@ export class OpenListener implements Listener {
   readonly #server: Server
   readonly #bucket: TokenBucket
   #stages: Stages | null = null
-  /** Null: without TLS. */
+  /** Null if the listener does not use TLS. */
   #tls: Port | null = null
   #certificates: CertificateReloader | null = null
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
@@ -87,7 +89,7 @@ export class OpenListener implements Listener {
     this.#server = createServer({ pauseOnConnect: true, noDelay: true })
   }
 
-  /** Rejects with CONFIG_INVALID where the listener cannot be opened as it is written. */
+  /** Starts listening. Rejects with CONFIG_INVALID if that is not possible with the configured options. */
   async open(): Promise<void> {
     const { type, tls, path, name } = this.#options
     if (type === 'tls' || type === 'wss') {
@@ -106,7 +108,7 @@ export class OpenListener implements Listener {
     }
     this.#stages = new Stages(this.#options, this.#context, this.#tls?.credentials ?? null)
     if (type === 'unix') {
-      if (path === null) throw this.#refuse('path: is needed with type unix: the file of the socket')
+      if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
       await clearUnixPath(name, path)
     }
     await this.#listen()
@@ -135,13 +137,13 @@ export class OpenListener implements Listener {
     if (this.#closed) return
     this.#closed = true
     this.#certificates?.stop()
-    // The port is free at once. Node's own callback would wait for every open connection.
+    // This frees the port immediately. Its callback is not used, because it would wait for every open connection.
     this.#server.close()
     this.#stages?.abort()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
 
-  // The way of a connection, in order.
+  // The steps of accepting a connection, in order.
 
   #use(credentials: Credentials): void {
     const { handshakeTimeoutMs, handshakesMax } = this.#context
@@ -171,12 +173,12 @@ export class OpenListener implements Listener {
     })
   }
 
-  /** True where the accepted socket itself carries MQTT. */
+  /** True if the raw socket carries MQTT, without TLS or WebSocket. */
   get #readsDirectly(): boolean {
     return this.type === 'tcp' || this.type === 'unix'
   }
 
-  /** Where Node's internals are not to be had. */
+  /** The fallback accept path, used when Node's internals are not available. */
   #onConnection(socket: Socket): void {
     if (!this.#admit(socket)) {
       socket.destroy()
@@ -198,7 +200,7 @@ export class OpenListener implements Listener {
     else this.#begin(origin, transport.toSocket(), transport)
   }
 
-  /** True: another process serves it. */
+  /** Hands the socket to a TLS process during a burst. Returns true if it did. */
   #offloads(handle: Handle): boolean {
     const port = this.#tls
     const { offload } = this.#context
@@ -218,7 +220,7 @@ export class OpenListener implements Listener {
     else this.#begin(origin, socket, transport)
   }
 
-  /** True: it counts as open from now on. */
+  /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
   #admit(client: Handle | Socket): boolean {
     const { admission, clock, connectionRatePerSecond } = this.#context
     const { connectionsMax } = this.#options
@@ -255,7 +257,7 @@ export class OpenListener implements Listener {
   }
 
   #serve(origin: Origin, transport: SocketTransport): void {
-    this.#hand(origin, transport)
+    this.#handOver(origin, transport)
     transport.start()
   }
 
@@ -266,9 +268,9 @@ export class OpenListener implements Listener {
 
   #opened(transport: Transport, origin: Origin): void {
     this.counters.handshaking--
-    // Its handshake was another process's.
+    // A handshake in a TLS process can finish after this listener has closed.
     if (this.#closed) transport.destroy()
-    else this.#hand(origin, transport)
+    else this.#handOver(origin, transport)
   }
 
   #failed(failure: HandshakeFailure, address: string, reason: string | null): void {
@@ -278,7 +280,7 @@ export class OpenListener implements Listener {
     this.#context.logger.warn({ listener: this.name, address, reason }, FAILURE_MESSAGES[failure])
   }
 
-  #hand({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {
+  #handOver({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {
     this.#handler(transport, {
       listener: this.name,
       type: this.type,
@@ -296,7 +298,7 @@ export class OpenListener implements Listener {
     this.#context.admission.open--
   }
 
-  // Errors and certificates.
+  // Errors.
 
   #onAcceptError(error: Error): void {
     this.counters.acceptErrors++
@@ -320,7 +322,7 @@ export class OpenListener implements Listener {
         return this.#refuse(`host: "${host}" is not an address of this machine`, error)
       case 'ENOTFOUND':
       case 'EAI_AGAIN':
-        return this.#refuse(`host: "${host}" is not known`, error)
+        return this.#refuse(`host: "${host}" cannot be resolved`, error)
       default:
         return this.#refuse(`${option}: cannot listen on ${place}: ${error.code ?? error.message}`, error)
     }

@@ -1,7 +1,7 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Listener } from './contract.ts'
 
-/** The figures of all listeners, read when somebody scrapes. */
+/** Exposes the counters of all listeners as metrics. */
 export class ListenerMetrics implements MetricSource {
   readonly #listeners: readonly Listener[]
 
@@ -13,9 +13,14 @@ export class ListenerMetrics implements MetricSource {
     for (const { name, counters, certificates } of this.#listeners) {
       certificates?.collect(sink)
       const labels = { listener: name }
-      sink.gauge('flockmq_listener_sockets', 'Sockets open, handshakes included', counters.open, labels)
-      sink.gauge('flockmq_listener_handshakes', 'Handshakes under way or waiting', counters.handshaking, labels)
-      sink.counter('flockmq_listener_accepted_total', 'Connections let in', counters.accepted, labels)
+      sink.gauge('flockmq_listener_sockets', 'Open sockets, including those in a handshake', counters.open, labels)
+      sink.gauge(
+        'flockmq_listener_handshakes',
+        'Handshakes in progress or waiting to start',
+        counters.handshaking,
+        labels,
+      )
+      sink.counter('flockmq_listener_accepted_total', 'Connections accepted', counters.accepted, labels)
       for (const [reason, value] of [
         ['rate', counters.refusedRate],
         ['connections', counters.refusedConnections],
@@ -26,10 +31,15 @@ export class ListenerMetrics implements MetricSource {
         ['timeout', counters.handshakeTimeouts],
         ['aborted', counters.handshakeAborted],
       ] as const) {
-        sink.counter('flockmq_listener_refused_total', 'Connections closed before MQTT', value, { ...labels, reason })
+        sink.counter(
+          'flockmq_listener_refused_total',
+          'Connections refused or failed before their first MQTT packet',
+          value,
+          { ...labels, reason },
+        )
       }
       if (counters.certificateExpiresAtMs > 0) {
-        const expires = 'When the certificate in use ends, in seconds since 1970'
+        const expires = 'Expiry of the certificate in use, as a Unix timestamp'
         const seconds = counters.certificateExpiresAtMs / 1_000
         sink.gauge('flockmq_listener_certificate_expires_timestamp_seconds', expires, seconds, labels)
       }
@@ -37,7 +47,7 @@ export class ListenerMetrics implements MetricSource {
         ['ok', counters.certificateReloads],
         ['failed', counters.certificateReloadsFailed],
       ] as const) {
-        const help = 'Certificates read again'
+        const help = 'Certificate reloads'
         sink.counter('flockmq_listener_certificate_reloads_total', help, value, { ...labels, result })
       }
     }

@@ -1,21 +1,22 @@
 /**
- * All that is used of Node's internals: the handle that lies below a `net.Socket`, taken from the server before it becomes one.
+ * The only use of Node's internals: taking the libuv handle of an accepted connection before Node wraps it in a
+ * `net.Socket`.
  *
- * Node 20 to 26 have them alike; how a handle is written to differs between them, and is not used. Where one is missing, or
- * forbidden (`--permission`), the server's 'connection' event serves, with the same results.
+ * These internals are the same in Node 20 to 26. The handle's write methods differ and are not used. If an internal is
+ * missing or forbidden (`--permission`), the listener falls back to the 'connection' event, with the same behaviour.
  */
 import { type OnReadOpts, type Server, Socket } from 'node:net'
 
-/** Connections that are here and not open yet. */
+/** Maximum accepted sockets that wait for the read scheduler. */
 const WAITING_MAX = 256
 
-/** Of an accepted connection. A number that is answered is 0, or an error of libuv. */
+/** The libuv handle of an accepted connection. Methods that return a number return 0 or a libuv error. */
 export interface Handle {
-  /** Below 0 on Windows. */
+  /** Negative on Windows. */
   readonly fd: number
   /** Called for each read: see {@link lastRead}. */
   onread: (this: Handle) => undefined
-  /** Where all reads go, instead of a fresh buffer for each. */
+  /** Makes all reads use this buffer instead of allocating one each. */
   useUserBuffer(buffer: Buffer): void
   readStart(): number
   readStop(): number
@@ -38,9 +39,9 @@ interface Streams {
 }
 
 export interface AcceptHooks {
-  /** Runs it when there is time for another connection: the kernel hands over hundreds at once. */
+  /** Schedules the handling of one connection, because the kernel may deliver hundreds in one turn. */
   pace(accept: () => void): void
-  /** Asked first: false closes the connection. */
+  /** Called first. Returning false closes the connection. */
   admit(handle: Handle): boolean
   accepted(handle: Handle): void
 }
@@ -49,8 +50,8 @@ const streams = findStreams()
 const nothing = () => {}
 
 /**
- * Takes over a listening server's connections; false where this Node lacks what it takes. Taken connections do not
- * count in the server's own books, so that closing it waits for none of them.
+ * Intercepts a listening server's connections. Returns false if this Node version lacks the required internals. The
+ * server does not count intercepted connections, so closing it does not wait for them.
  */
 export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
   const handle = (server as unknown as { _handle?: ServerHandle | null })._handle
@@ -66,14 +67,14 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
       if (hooks.admit(client)) hooks.accepted(client)
       else client.close()
     }
-    // Beyond, the others wait in the kernel's backlog while this one is accepted.
+    // Above the limit, handle this one immediately, so that further connections wait in the kernel's backlog.
     if (waiting++ < WAITING_MAX) hooks.pace(accept)
     else accept()
   }
   return true
 }
 
-/** A socket that reads nothing until it is asked to. `onread` as for a socket that connects. */
+/** Wraps a handle in a paused socket. `onread` is the option of the same name in `net.connect`. */
 export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
   const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
   return new Socket(options as ConstructorParameters<typeof Socket>[0])
@@ -86,12 +87,12 @@ export function peerOf(handle: Handle): { address?: string; port?: number } {
   return peer
 }
 
-/** Within `onread`: the bytes that came, or an error of libuv, which the end of the stream is too. */
+/** Valid inside `onread`: the number of bytes read, or a negative libuv error, including end of stream. */
 export function lastRead(): number {
   return streams!.streamBaseState[streams!.kReadBytesOrError]!
 }
 
-/** Tells the peer that nothing more comes. Where that fails, reading tells why. */
+/** Closes the write side of the connection. A failure shows up as a read error. */
 export function shutDown(handle: Handle): void {
   const request = new streams!.ShutdownWrap()
   request.oncomplete = nothing

@@ -1,15 +1,15 @@
 import { isIPv4, isIPv6 } from 'node:net'
 
 /**
- * The header that a proxy sends before the client's first byte. Strict: what the specification does not allow is
- * malformed, at the first byte that shows it. Pure; never throws.
+ * Parses the PROXY protocol header that a proxy sends before the client's data. It is strict: anything that the
+ * specification does not allow is reported as malformed at the first byte that shows it. Pure, and never throws.
  *
  * Source: haproxy.org, "The PROXY protocol", versions 1 & 2, revision of 2024.
  */
 export type ProxyHeader =
   | { state: 'incomplete' }
   | { state: 'malformed'; reason: string }
-  /** `bytes`: where the client's own bytes begin. `source`: null = the connection's own address counts. */
+  /** `bytes` is the header length. `source` is null if the connection's own address applies. */
   | { state: 'complete'; bytes: number; source: ProxySource | null; tlvs: readonly ProxyTlv[] }
 
 export interface ProxySource {
@@ -20,15 +20,15 @@ export interface ProxySource {
   port: number
 }
 
-/** Version 2: what else the proxy knows, such as 0x02 (server name). The value is a view. */
+/** A version 2 extension field, such as 0x02 (server name). The value is a view into the input. */
 export interface ProxyTlv {
   type: number
   value: Buffer
 }
 
-/** Version 1, CR LF included (2.1). */
+/** Maximum length of a version 1 header, including CR LF (2.1). */
 const V1_BYTES_MAX = 107
-/** Version 2: the specification allows 65,551; proxies send some hundred. */
+/** Maximum length of a version 2 header. The specification allows 65,551 bytes, but proxies send a few hundred. */
 export const PROXY_HEADER_BYTES_MAX = 4096
 
 const V1_SIGNATURE = Buffer.from('PROXY ')
@@ -83,12 +83,12 @@ function readV1(line: string, bytes: number): ProxyHeader {
   return { state: 'complete', bytes, source: { family, address: fields[1]!, port }, tlvs: [] }
 }
 
-/** Without a zone (`%eth0`), which means nothing on another host. */
+/** True for an IPv6 address without a zone (`%eth0`), which would be meaningless on this host. */
 function isPlainIPv6(text: string): boolean {
   return isIPv6(text) && !text.includes('%')
 }
 
-/** Decimal, 0 to 65535, no leading zero; -1 for everything else. */
+/** Parses a decimal port from 0 to 65535 without leading zeros. Returns -1 for anything else. */
 function readPort(text: string): number {
   return /^(0|[1-9]\d{0,4})$/.test(text) && Number(text) <= 65_535 ? Number(text) : -1
 }
@@ -111,7 +111,10 @@ function parseV2(input: Buffer): ProxyHeader {
   return { state: 'complete', bytes: end, source: readSource(input, family), tlvs }
 }
 
-/** Unspecified, or a stream over IPv4, IPv6 or unix: datagrams never come over a stream socket. */
+/**
+ * True for an unspecified family, or a stream over IPv4, IPv6 or unix. Datagram families are invalid on a stream
+ * socket.
+ */
 function isKnownFamily(byte: number): boolean {
   return byte === 0x00 || byte === 0x11 || byte === 0x21 || byte === 0x31
 }
@@ -146,7 +149,9 @@ function formatIPv6(bytes: Buffer): string {
   return `${head}::${tail}`
 }
 
-/** The fields between `start` and `end`, which they must fill exactly; or what is wrong with them. */
+/**
+ * Parses the TLVs, which must fill [start, end) exactly. Returns a description of the problem if they are malformed.
+ */
 function readTlvs(input: Buffer, start: number, end: number): ProxyTlv[] | string {
   const tlvs: ProxyTlv[] = []
   let at = start

@@ -2,8 +2,8 @@ import { fail, type Handshake, plainAddress } from './handshake.ts'
 import { parseProxyHeader } from './proxy-protocol.ts'
 
 /**
- * Reads the PROXY header of a fresh connection, takes its address over, and puts the bytes behind it back, so that the
- * next stage reads them first. A malformed header closes the connection.
+ * Reads the PROXY header of a new connection and adopts its source address. Bytes after the header are pushed back for
+ * the next stage. A malformed header closes the connection.
  */
 export function readProxyHeader(handshake: Handshake, next: (handshake: Handshake) => void): void {
   const { socket, transport } = handshake
@@ -14,7 +14,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
     const header = parseProxyHeader(input)
     if (header.state === 'malformed') return fail(handshake, 'proxyMalformed', header.reason)
     if (header.state === 'incomplete') {
-      // A copy: the chunk may be the buffer that all reads share.
+      // Copy the chunk, because it may be the shared read buffer.
       received = received === null ? Buffer.from(chunk) : input
       return
     }
@@ -31,7 +31,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
       if (rest.length > 0) socket.unshift(rest)
       next(handshake)
     } else {
-      // The other way round: this socket flows, and what is put back comes at once.
+      // Call `next` first here: this socket is flowing, so bytes that are pushed back are delivered immediately.
       next(handshake)
       if (rest.length > 0) socket.unshift(rest)
     }

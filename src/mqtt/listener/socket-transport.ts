@@ -6,7 +6,7 @@
 import type { Socket } from 'node:net'
 import type { Transport } from './contract.ts'
 
-/** After the end: time for the peer to take the last bytes and to close its side. */
+/** After the transport has ended, the time that the peer gets to read the last bytes and close its side. */
 export const LINGER_MS = 2_000
 
 const ignoreData = (_buffer: Buffer) => {}
@@ -17,7 +17,7 @@ export class SocketTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
   onClose: (error: Error | null) => void = ignoreClose
   onDrain: () => void = ignoreDrain
-  /** Nothing more is written. */
+  /** True once no more writes are accepted. */
   protected ended = false
   protected error: Error | null = null
   #socket: Socket | null = null
@@ -66,7 +66,7 @@ export class SocketTransport implements Transport {
     if (buffer !== undefined) this.write(buffer)
     if (this.ended) return
     this.shutDown()
-    // Bytes left unread would turn the close into a reset, which can overtake what was sent last.
+    // Keep reading: unread input would turn the close into a TCP reset, which can overtake the last packet sent.
     this.onData = ignoreData
     this.#paused = false
     this.start()
@@ -86,13 +86,13 @@ export class SocketTransport implements Transport {
     return this.#started && !this.#paused
   }
 
-  /** Reads, or stops it, as {@link reads} says. */
+  /** Resumes or pauses the socket according to {@link reads}. */
   protected flow(): void {
     if (this.reads) this.#socket!.resume()
     else this.#socket!.pause()
   }
 
-  /** Ends this side, behind what waits. */
+  /** Closes the write side after the pending output. */
   protected shutDown(): void {
     this.#socket!.end()
   }
@@ -107,14 +107,17 @@ export class SocketTransport implements Transport {
     onClose(this.error)
   }
 
-  /** Where the kernel has all that was written, closing says as much as a shutdown before it would, for two thirds of the time. */
+  /**
+   * If all output is already with the kernel, a plain close has the same effect as shutdown plus close, in two thirds
+   * of the time.
+   */
   #peerEnded(): void {
     const socket = this.#socket!
     if (socket.writableLength === 0 && !('encrypted' in socket)) this.destroy()
     else this.#awaitClose()
   }
 
-  /** One side has closed, and the socket ends the other once what waits is sent: not for ever. */
+  /** Once one side has closed, destroys the socket unless it finishes closing within the linger time. */
   #awaitClose(): void {
     this.ended = true
     if (this.#linger !== null || this.#socket?.destroyed) return

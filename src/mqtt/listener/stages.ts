@@ -9,7 +9,7 @@ import { TlsStage } from './tls-stage.ts'
 import { WsStage } from './ws-stage.ts'
 import { WsTransport } from './ws-transport.ts'
 
-/** The way from an accepted socket to a transport, as a listener's type needs it: PROXY header, TLS, WebSocket. */
+/** Turns an accepted socket into a transport by running the listener's PROXY, TLS and WebSocket stages. */
 export class Stages {
   readonly #options: ListenerOptions
   readonly #context: StageContext
@@ -17,7 +17,7 @@ export class Stages {
   readonly #ws: WsStage | null
   readonly #handshakes = new Set<Handshake>()
 
-  /** @param credentials null: without TLS */
+  /** @param credentials null if the listener does not use TLS */
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials | null) {
     this.#options = options
     this.#context = context
@@ -30,7 +30,10 @@ export class Stages {
         : null
   }
 
-  /** Tells `outcome` one thing or the other, once. Its time runs since it was accepted. */
+  /**
+   * Starts the handshakes and calls exactly one method of `outcome`. The timeout counts from when the socket was
+   * accepted.
+   */
   begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
     const { clock, handshakeTimeoutMs } = this.#context
     const leftMs = Math.max(0, Math.ceil(accepted.acceptedAtMs + handshakeTimeoutMs - clock.monotonic()))
@@ -62,12 +65,12 @@ export class Stages {
     else this.#afterProxy(handshake)
   }
 
-  /** For handshakes from now on. */
+  /** Uses new TLS credentials for all later handshakes. */
   use(credentials: Credentials): void {
     this.#tls?.use(credentials)
   }
 
-  /** Drops those that are not finished. */
+  /** Drops all unfinished handshakes. */
   abort(): void {
     for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted', null)
   }

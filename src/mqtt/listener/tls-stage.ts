@@ -10,23 +10,23 @@ import type { ListenerOptions, StageContext } from './contract.ts'
 import { fail, type Handshake, quoted } from './handshake.ts'
 
 /**
- * A handshake costs this thread a millisecond or some, and messages wait for all that were begun together: so a turn of the event
- * loop begins one, and one more for each of these that the turn before took. They must be more than the dearest handshake takes,
- * or handshakes alone would keep turns long (bench: `isolation tls-storm`).
+ * A handshake blocks this thread for a millisecond or more and delays all messages. Each event loop turn therefore
+ * starts one handshake, plus one for every `MS_PER_START` that the previous turn took. The value must exceed the cost
+ * of the slowest handshake, or handshakes alone would keep turns long (bench: `isolation tls-storm`).
  */
 const MS_PER_START = 8
 const STARTS_MAX = 4
 /**
- * How long a handshake may keep others waiting: one that takes longer waits for its client, and costs next to nothing.
- * Else as many silent clients as there may be handshakes would keep everybody out.
+ * Maximum time that a handshake occupies a concurrency slot. A slower one is waiting for its client and costs almost
+ * nothing. Without this limit, `handshakesMax` silent clients could block all others.
  */
-const PLACE_MS = 1_000
+const SLOT_MS = 1_000
 
 type Next = (handshake: Handshake, socket: TLSSocket) => void
 
 /**
- * TLS over accepted sockets, a bounded number of handshakes at a time; the others wait, unread, in order of arrival.
- * The server never listens: sockets are given to it, which is the documented use of its 'connection' event.
+ * Runs TLS handshakes on accepted sockets, a limited number at a time. The others wait unread, in arrival order. The
+ * `tls.Server` never listens: sockets are injected through its 'connection' event, which is a documented use.
  */
 export class TlsStage {
   readonly #server: Server
@@ -34,15 +34,18 @@ export class TlsStage {
   readonly #handshakesMax: number
   readonly #requireClientCert: boolean
   readonly #next: Next
-  /** Under way, by both ends' addresses: all that the server tells of whose handshake is complete. */
+  /**
+   * Handshakes in progress, keyed by local and remote address, because that is all the server reports about a finished
+   * one.
+   */
   readonly #running = new Map<string, Handshake>()
-  /** Those of them that others wait for. */
-  readonly #places = new Set<Handshake>()
-  /** For a place. */
+  /** The running handshakes that occupy a concurrency slot. */
+  readonly #slots = new Set<Handshake>()
+  /** Handshakes that wait for a slot. */
   readonly #waiting = new Fifo<Handshake>()
-  /** Their first bytes are here, and they wait for their turn. */
-  readonly #spoken = new Fifo<Handshake>()
-  #turnEnds = false
+  /** Handshakes whose first bytes have arrived and that wait for an event loop turn. */
+  readonly #ready = new Fifo<Handshake>()
+  #turnScheduled = false
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
     this.#clock = context.clock
@@ -52,7 +55,8 @@ export class TlsStage {
     this.#server = createServer({
       ...secureOptions(credentials),
       ALPNProtocols: [options.type === 'wss' ? 'http/1.1' : 'mqtt'],
-      // Verified all the same, and judged in #onSecure: the server would drop such a client without a word to us.
+      // The certificate is still verified, and #onSecure acts on the result. With `rejectUnauthorized` the server would
+      // drop the client without reporting why.
       requestCert: credentials.ca !== null,
       rejectUnauthorized: false,
       handshakeTimeout: context.handshakeTimeoutMs,
@@ -68,44 +72,47 @@ export class TlsStage {
     this.#pump()
   }
 
-  /** For handshakes from now on; what is open goes on as it is. */
+  /** Uses new credentials for later handshakes. Open connections are not affected. */
   use(credentials: Credentials): void {
     this.#server.setSecureContext(secureOptions(credentials))
   }
 
   #pump(): void {
     const max = this.#handshakesMax
-    while (this.#waiting.length > 0 && this.#places.size < max && this.#spoken.length < max) {
+    while (this.#waiting.length > 0 && this.#slots.size < max && this.#ready.length < max) {
       const handshake = this.#waiting.shift()!
-      if (!handshake.socket.destroyed) this.#givePlace(handshake)
+      if (!handshake.socket.destroyed) this.#acquireSlot(handshake)
     }
   }
 
-  /** The work comes with the client's hello: handshakes that were begun one by one before it would still compute all at once. */
-  #givePlace(handshake: Handshake): void {
+  /**
+   * Gives a handshake a slot, and queues it when its ClientHello arrives. Pacing must start then, because that is when
+   * the CPU work happens.
+   */
+  #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake
     const key = keyOf(socket)
     this.#running.set(key, handshake)
-    this.#places.add(handshake)
-    this.#clock.after(PLACE_MS, () => this.#giveWay(handshake))
+    this.#slots.add(handshake)
+    this.#clock.after(SLOT_MS, () => this.#releaseSlot(handshake))
     socket.once('close', () => this.#release(key, handshake))
     socket.once('readable', () => {
       if (socket.readableLength === 0) return void socket.destroy()
-      this.#spoken.push(handshake)
-      if (!this.#turnEnds) this.#begin(1)
+      this.#ready.push(handshake)
+      if (!this.#turnScheduled) this.#begin(1)
     })
   }
 
   #begin(count: number): void {
     const sinceMs = this.#clock.monotonic()
-    this.#turnEnds = true
+    this.#turnScheduled = true
     setImmediate(() => {
-      this.#turnEnds = false
-      if (this.#spoken.length === 0) return
+      this.#turnScheduled = false
+      if (this.#ready.length === 0) return
       this.#begin(Math.min(STARTS_MAX, 1 + Math.floor((this.#clock.monotonic() - sinceMs) / MS_PER_START)))
     })
-    for (let left = count; left > 0 && this.#spoken.length > 0; ) {
-      const { socket } = this.#spoken.shift()!
+    for (let left = count; left > 0 && this.#ready.length > 0; ) {
+      const { socket } = this.#ready.shift()!
       if (socket.destroyed) continue
       left--
       this.#server.emit('connection', socket)
@@ -115,11 +122,11 @@ export class TlsStage {
 
   #release(key: string, handshake: Handshake): void {
     if (this.#running.get(key) === handshake) this.#running.delete(key)
-    this.#giveWay(handshake)
+    this.#releaseSlot(handshake)
   }
 
-  #giveWay(handshake: Handshake): void {
-    if (this.#places.delete(handshake)) this.#pump()
+  #releaseSlot(handshake: Handshake): void {
+    if (this.#slots.delete(handshake)) this.#pump()
   }
 
   #onSecure(socket: TLSSocket): void {
@@ -133,7 +140,7 @@ export class TlsStage {
     this.#release(key, handshake)
     // A certificate that cannot be verified counts as none.
     const peer = socket.authorized ? socket.getPeerCertificate() : null
-    // A resumed session has its certificate verified at its beginning only.
+    // A resumed TLS session does not verify its certificate again, so check the expiry here.
     if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now())
       handshake.certificate = describeCertificate(peer)
     else if (this.#requireClientCert) return fail(handshake, 'tlsFailed', describeMissingCertificate(socket))
@@ -157,13 +164,14 @@ function describeMissingCertificate(socket: TLSSocket): string {
   return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }
 
-/** The two ends of a connection: unique while it is open. */
+/** Identifies an open connection by its local and remote address. */
 function keyOf(socket: Socket): string {
   return `${socket.localAddress} ${socket.localPort} ${socket.remoteAddress} ${socket.remotePort}`
 }
 
 function secureOptions({ cert, key, ca, ticketKeys }: Credentials) {
-  // Node would take the context from the command line, which differs between a node and its TLS processes.
+  // Node's default session id context derives from the command line, which differs between a node and its TLS
+  // processes.
   const sessions = { ticketKeys, sessionIdContext: 'flockmq' }
   return { cert, key, ...(ca === null ? {} : { ca }), ...sessions, ...tlsPolicy(process.versions.openssl) }
 }

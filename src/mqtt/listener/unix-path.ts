@@ -6,8 +6,8 @@ import { BrokerError } from '../../base/errors.ts'
 const PATH_BYTES_MAX = 107
 
 /**
- * Makes way for a unix socket: removes what a crashed process left there, and nothing else. Rejects with
- * CONFIG_INVALID where somebody listens, or the path is something other than a socket.
+ * Removes a stale unix socket file left by a crashed process. Rejects with CONFIG_INVALID if the socket is in use or
+ * the path is not a socket.
  */
 export async function clearUnixPath(listener: string, path: string): Promise<void> {
   const refuse = (problem: string) =>
@@ -18,11 +18,13 @@ export async function clearUnixPath(listener: string, path: string): Promise<voi
   if (!file.isSocket()) throw refuse('exists and is not a socket; choose another path, or remove it')
   if (await isListenedOn(path)) throw refuse('is in use by another process; stop that one, or choose another path')
   await unlink(path).catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ENOENT') throw refuse(`is left over and cannot be removed: ${error.code}`)
+    if (error.code !== 'ENOENT') throw refuse(`is a stale socket that cannot be removed: ${error.code}`)
   })
 }
 
-/** Only a refused connection shows that nobody listens: a full backlog or missing permission does not. */
+/**
+ * Probes the socket. Only a refused connection proves that it is unused; a full backlog or a permission error does not.
+ */
 function isListenedOn(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect(path)

@@ -1,8 +1,9 @@
 /**
- * Cuts what a WebSocket client sends into the bytes of its messages and the control frames between them.
+ * Splits a WebSocket client's input into message payload bytes and control frames.
  *
- * `ws` hands on whole messages only. But one may hold any number of packets [MQTT-6.0.0-2], and browsers join all that is
- * published in one go. So the bytes are taken as they come: a message of any size needs no memory.
+ * The `ws` library delivers only complete messages. But one message may hold any number of packets [MQTT-6.0.0-2], and
+ * browser clients combine many publishes into one. Payload is therefore streamed as it arrives, and a message of any
+ * size needs no buffering.
  *
  * Source: RFC 6455, section 5.2.
  */
@@ -15,33 +16,36 @@ const PONG = 10
 const MASK_BYTES = 4
 const CONTROL_PAYLOAD_BYTES_MAX = 125
 const CONTROL_BYTES_MAX = 2 + MASK_BYTES + CONTROL_PAYLOAD_BYTES_MAX
-/** A continuation of nothing: `ws` answers it as it must answer a message within another one. */
+/**
+ * A continuation frame outside a message. It is passed to `ws` for any fragmentation error, so that `ws` closes with a
+ * protocol error.
+ */
 const MISPLACED = Buffer.from([0x80, 0x80])
 
 export class WsFrames {
-  /** A text message has begun: no byte is handed on any more. */
+  /** True once a text message has begun. No further payload is delivered. */
   text = false
-  /** Nothing is read behind this: the client's close, or the beginning of a frame that breaks the protocol. */
+  /** The frame that ended the input: the client's Close, or the start of an invalid frame. Nothing after it is read. */
   last: Buffer | null = null
   readonly #onPing: (frame: Buffer) => void
-  /** Of the frame at hand: its header, which ends in the mask; a control frame whole. */
+  /** The current frame's header, which ends with the mask, or a whole control frame. */
   readonly #head = Buffer.alloc(CONTROL_BYTES_MAX)
   #headBytes = 0
-  /** Where the header ends, as far as it is known. */
+  /** Length of the current header, as far as it is known yet. */
   #headEnd = 2
-  /** Payload of the frame at hand that is still to come. */
+  /** Payload bytes of the current frame that are still to come. */
   #left = 0
-  /** Bytes of that payload which came. */
+  /** Payload bytes of the current frame that were read. */
   #taken = 0
-  /** The message goes on in another frame. */
+  /** True while a fragmented message continues in another frame. */
   #open = false
 
-  /** @param onPing takes each ping and pong, a whole frame that is its own */
+  /** @param onPing receives a copy of each complete ping and pong frame */
   constructor(onPing: (frame: Buffer) => void) {
     this.#onPing = onPing
   }
 
-  /** The bytes of messages in `chunk`, which is written over; then look at {@link text} and {@link last}. */
+  /** Unmasks `chunk` in place and returns its payload bytes. Check {@link text} and {@link last} afterwards. */
   read(chunk: Buffer): Buffer {
     let filled = 0
     let at = 0
@@ -70,7 +74,7 @@ export class WsFrames {
   }
 
   #takeHead(byte: number): void {
-    // The header of the frame before stays until then: it has the mask.
+    // The previous header is reset only now, because its mask was needed for the payload.
     if (this.#headBytes === this.#headEnd) {
       this.#headBytes = 0
       this.#headEnd = 2

@@ -8,7 +8,10 @@ import { LINGER_MS } from './socket-transport.ts'
 import { TrustedProxies } from './trusted-proxies.ts'
 
 const HEADER_BYTES_MAX = 8 * 1024
-/** What a client may name, the better one first: MQTT 5.0 6.0, and what clients of MQTT 3.1 say. */
+/**
+ * Accepted subprotocols in order of preference: the standard one (MQTT 5.0 6.0), and the one that MQTT 3.1 clients
+ * send.
+ */
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1']
 
 const BAD_REQUEST = '400 Bad Request'
@@ -22,8 +25,8 @@ type ParseError = NodeJS.ErrnoException & { rawPacket?: Buffer }
 type Next = (handshake: Handshake, ws: WebSocket, socket: Socket) => void
 
 /**
- * The HTTP request that turns a socket into a WebSocket, and nothing else of HTTP: every other request is refused and
- * its connection closed. The server never listens: sockets are given to it, and the listener watches their time.
+ * Handles the HTTP upgrade to WebSocket. Any other request is refused and its connection closed. The HTTP server never
+ * listens: sockets are injected, and the listener enforces the timeout.
  */
 export class WsStage {
   readonly #server: Server
@@ -42,7 +45,7 @@ export class WsStage {
     this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX })
     this.#server.on('request', (request, response) => {
       this.#readForwardedFor(request)
-      this.#note(request.socket, 'the HTTP request is not a WebSocket upgrade')
+      this.#recordFailure(request.socket, 'the HTTP request is not a WebSocket upgrade')
       response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end()
     })
     this.#server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket, head))
@@ -52,7 +55,7 @@ export class WsStage {
       clientTracking: false,
       perMessageDeflate: false,
       autoPong: false,
-      // Text is refused unread.
+      // Text messages are refused without being decoded.
       skipUTF8Validation: true,
       handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
       ...{ closeTimeout: LINGER_MS },
@@ -112,7 +115,7 @@ export class WsStage {
   }
 
   #refuse(socket: Duplex, status: string, reason: string): void {
-    this.#note(socket, reason)
+    this.#recordFailure(socket, reason)
     if (!socket.writable) {
       socket.destroy()
       return
@@ -121,7 +124,7 @@ export class WsStage {
     socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () => socket.destroy())
   }
 
-  #note(socket: Duplex, reason: string): void {
+  #recordFailure(socket: Duplex, reason: string): void {
     const handshake = this.#handshakes.get(socket)
     if (handshake !== undefined) recordFailure(handshake, 'httpRefused', reason)
   }

@@ -4,7 +4,10 @@ import type { Transport } from './contract.ts'
 import { LINGER_MS } from './socket-transport.ts'
 import { WsFrames } from './ws-frames.ts'
 
-/** Answers to pings wait in memory where the client does not read: beyond this they are left out. */
+/**
+ * Above this many bytes of unsent output, pings get no pong, so a client that does not read cannot fill memory with
+ * them.
+ */
 const PONG_BACKLOG_BYTES_MAX = 64 * 1024
 
 const ignoreData = (_buffer: Buffer) => {}
@@ -13,10 +16,10 @@ const ignoreDrain = () => {}
 const BINARY = { binary: true, compress: false }
 
 /**
- * A transport over a WebSocket: the bytes of its messages are handed on as they come, since packets may begin and end
- * anywhere in messages [MQTT-6.0.0-2]; only binary ones are allowed [MQTT-6.0.0-1].
+ * A transport over a WebSocket. Payload is delivered as it arrives, because packets need not align with messages
+ * [MQTT-6.0.0-2]. Only binary messages are allowed [MQTT-6.0.0-1].
  *
- * `ws` would hold each message until it is whole. So its listener of the socket gets control frames only, and answers them.
+ * `ws` would buffer each message until it is complete, so it is given only the control frames.
  */
 export class WsTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
@@ -29,10 +32,10 @@ export class WsTransport implements Transport {
   #error: Error | null = null
   #linger: NodeJS.Timeout | null = null
   #paused = false
-  /** The WebSocket is closed, which is not told while this is paused. */
-  #gone = false
+  /** True once the WebSocket has closed. `onClose` is deferred while the transport is paused. */
+  #wsClosed = false
 
-  /** @param socket what carries `ws` */
+  /** @param socket the socket that carries `ws` */
   constructor(ws: WebSocket, socket: Socket) {
     this.#ws = ws
     this.#socket = socket
@@ -45,22 +48,22 @@ export class WsTransport implements Transport {
     socket.on('data', (chunk) => this.#onChunk(chunk, pass))
     ws.on('ping', (data: Buffer) => this.#onPing(data))
     ws.on('error', (error) => {
-      // Of a socket that broke, `ws` reads what was left, from the middle of a frame.
+      // When the socket breaks, `ws` parses the leftover input from the middle of a frame. Ignore the resulting error.
       if (socket.destroyed) return
       this.#error ??= error
       this.#awaitClose()
     })
     ws.on('close', () => {
-      this.#gone = true
+      this.#wsClosed = true
       if (!this.#paused || this.#ended) this.#closed()
     })
     socket.on('drain', () => this.onDrain())
   }
 
   write(buffer: Buffer): boolean {
-    if (this.#ended || this.#gone) return false
+    if (this.#ended || this.#wsClosed) return false
     this.#ws.send(buffer, BINARY)
-    // What was corked counts as waiting until the next turn, also where the kernel took it at once.
+    // Corked bytes count as buffered until the next turn, even if the kernel accepted them synchronously.
     return !this.#socket.writableNeedDrain || this.#ws.bufferedAmount === 0
   }
 
@@ -75,8 +78,8 @@ export class WsTransport implements Transport {
 
   resume(): void {
     this.#paused = false
-    if (!this.#gone) return this.#ws.resume()
-    // The caller first takes what it has itself.
+    if (!this.#wsClosed) return this.#ws.resume()
+    // Defer the close, so that the caller first handles the input that it has buffered.
     queueMicrotask(() => {
       if (!this.#paused && !this.#ended) this.#closed()
     })
@@ -91,7 +94,7 @@ export class WsTransport implements Transport {
   destroy(): void {
     this.#ended = true
     this.#ws.terminate()
-    if (this.#gone) queueMicrotask(() => this.#closed())
+    if (this.#wsClosed) queueMicrotask(() => this.#closed())
   }
 
   setNoDelay(on: boolean): void {
@@ -116,11 +119,11 @@ export class WsTransport implements Transport {
     if (!this.#ended && this.#ws.bufferedAmount < PONG_BACKLOG_BYTES_MAX) this.#ws.pong(data)
   }
 
-  /** The status is the last thing sent; the peer's own close is awaited for a bounded time. */
+  /** Sends a Close frame with `status`, and waits a limited time for the peer's Close. */
   #close(status: number): void {
     this.onData = ignoreData
     this.#awaitClose()
-    if (this.#gone) return queueMicrotask(() => this.#closed())
+    if (this.#wsClosed) return queueMicrotask(() => this.#closed())
     this.#ws.close(status)
     this.#ws.resume()
   }

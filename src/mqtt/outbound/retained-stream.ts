@@ -10,12 +10,12 @@ import { REASON } from '../codec/index.ts'
 import type { Connection } from '../connection/connection.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 
-/** A page: small enough that reading it holds nobody up. */
+/** Page size for reading retained messages, small enough that a read does not delay other clients. */
 const PAGE_MESSAGES = 256
 const PAGE_BYTES = 128 * 1024
-/** Retained messages that stand in the session's own queue at a time. */
+/** Maximum retained messages in a persistent session's queue at a time. */
 const QUEUED_MAX = 128
-/** Topics of live messages that are remembered while a stream runs. */
+/** Maximum topics of live messages that are tracked while retained messages are being sent. */
 const LIVE_TOPICS_MAX = 10_000
 /** Longest pause between retries of a read or write. They end with the subscription or the connection. */
 const RETRY_DELAY_MS_MAX = 5_000
@@ -39,28 +39,33 @@ interface Queued {
 }
 
 /**
- * Sends retained messages of new subscriptions, page by page under the client's credit: a filter that matches a million
- * of them neither stalls the node nor fills its memory. The routes stand before the first page is read; a retained
- * message that the client got as a live one meanwhile is skipped, and so is one that is older than that.
+ * Sends the retained messages for new subscriptions, page by page under the client's flow control, so that a filter
+ * with a million matches neither stalls the node nor fills its memory. Routes are added before the first page is read.
+ * A retained message is skipped if the client has since received the same or a newer live message on its topic.
  *
- * A persistent session's subscription stays marked pending until all was sent: where the connection ends before, the next
- * one begins anew.
+ * A persistent session's subscription stays marked pending until all its retained messages are sent. If the connection
+ * closes earlier, the next one starts again.
  *
  * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried until it
  * works, while live messages keep flowing. Closing the connection would only take those away too.
  */
 export class RetainedStream {
   readonly #connection: Connection
-  /** Subscriptions whose turn has not come, by filter: one that is made again while it waits is served once. */
+  /**
+   * Subscriptions waiting for their retained messages, by filter. A filter that is subscribed again while it waits is
+   * served once.
+   */
   readonly #jobs = new Map<string, SubscriptionOptions>()
   readonly #live = new Map<string, number>()
   /**
-   * Retained messages that stand in the session's queue and have not come yet, in their order: the same one as often as
-   * there are subscriptions that ask for it.
+   * Retained messages that were written to the session's queue and have not come back from it yet, in order. A message
+   * appears once for each subscription that matched it.
    */
   readonly #waiting: Queued[] = []
-  /** Filters of a persistent session that are to be sent what is retained: marked pending until then. */
-  readonly #owed = new Set<string>()
+  /**
+   * Filters whose retained messages are not all sent yet. In a persistent session they stay marked pending until then.
+   */
+  readonly #pendingFilters = new Set<string>()
   #expected = 0
   /** Failed queue writes that wait for their retry. */
   #retrying = 0
@@ -72,13 +77,13 @@ export class RetainedStream {
     this.#connection = connection
   }
 
-  /** A SUBSCRIBE is under way: live messages may come from now on. */
+  /** Called when a SUBSCRIBE starts, because live messages for it may arrive from now on. */
   expect(): void {
     this.#expected++
     this.#connection.streaming = true
   }
 
-  /** That SUBSCRIBE was answered; its jobs were added. */
+  /** Called when a SUBSCRIBE announced by {@link expect} is finished and its filters were added. */
   settled(): void {
     this.#expected--
     this.#idle()
@@ -86,17 +91,17 @@ export class RetainedStream {
 
   /** This filter's retained messages will be {@link add}ed, since an earlier connection did not send them all. */
   owe(filter: string): void {
-    this.#owed.add(filter)
+    this.#pendingFilters.add(filter)
   }
 
   add(filter: string, options: SubscriptionOptions): void {
     if (this.#stopped) return
-    if (options.qos > 0) this.#owed.add(filter)
+    if (options.qos > 0) this.#pendingFilters.add(filter)
     this.#jobs.set(filter, options)
     const { session, control } = this.#connection
     if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
-      // It gives up what it has subscribed to, and takes nothing of what is retained.
-      const reason = 'More subscriptions wait for their retained messages than a session may have'
+      // The client keeps subscribing and unsubscribing without reading its retained messages.
+      const reason = 'Too many subscriptions are waiting for their retained messages'
       return control.end({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
     }
     if (!this.#running) void this.#run()
@@ -109,8 +114,9 @@ export class RetainedStream {
   }
 
   /**
-   * Entries of the session's own queue, as they leave. What is retained may have been queued behind what is newer: then it
-   * is as good as sent. So it is where an earlier connection queued it and did not come to the end: all is read again.
+   * Filters the entries that leave the session's queue. A retained message is acknowledged without being sent if a
+   * newer live message has overtaken it, or if an earlier connection queued it and did not finish, because this
+   * connection reads all matches again.
    */
   sift(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#connection.control.owner!
@@ -122,16 +128,20 @@ export class RetainedStream {
         return true
       }
       const isOwn = sequence > tailAtAttach && this.#arrived(nameOf(message))
-      const isPassedOver = isOwn ? this.#isOld(message) : !dup && this.#isOwed(message.topic)
-      if (isPassedOver) feed.acknowledge(sequence)
-      return !isPassedOver
+      const isSkipped = isOwn ? this.#isOld(message) : !dup && this.#matchesPendingFilter(message.topic)
+      if (isSkipped) feed.acknowledge(sequence)
+      return !isSkipped
     })
-    // The last one that was waited for may be among them: where the queue is led elsewhere, it comes after its answer.
+    // This may have been the last awaited entry: with a remote queue leader, an entry can arrive after its write was
+    // confirmed.
     this.#idle()
     return left
   }
 
-  /** True for what this connection had queued. They come in order: those before it gave way in a full queue. */
+  /**
+   * Returns true if this connection queued the message. Entries arrive in order, so earlier ones that are missing were
+   * dropped by a full queue.
+   */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
     if (at < 0) return false
@@ -140,12 +150,12 @@ export class RetainedStream {
     return true
   }
 
-  #isOwed(topic: string): boolean {
-    for (const filter of this.#owed) if (topicMatches(filter, topic)) return true
+  #matchesPendingFilter(topic: string): boolean {
+    for (const filter of this.#pendingFilters) if (topicMatches(filter, topic)) return true
     return false
   }
 
-  /** Room came back: the client acknowledged, or the socket drained. */
+  /** Resumes sending after the client acknowledged a message or the socket drained. */
   wake(): void {
     const wake = this.#wake
     this.#wake = null
@@ -175,8 +185,8 @@ export class RetainedStream {
   /** Gives up on a filter. After a temporary failure the connection is closed, and the next one gets the messages. */
   #failed(filter: string, error: unknown): void {
     this.#report(filter, error)
-    if (!isTemporary(error)) this.#owed.delete(filter)
-    else void this.#connection.control.leave(failureReason(error), 'Retained messages are not available now')
+    if (!isTemporary(error)) this.#pendingFilters.delete(filter)
+    else void this.#connection.control.leave(failureReason(error), 'Retained messages are temporarily unavailable')
   }
 
   #report(filter: string, error: unknown): void {
@@ -203,40 +213,40 @@ export class RetainedStream {
     const { front, tenant, clientId, traffic } = this.#connection
     traffic.retainReads++
     const { retainMatchMax } = this.#connection.session.settings!
-    const most = retainMatchMax === 0 ? Number.POSITIVE_INFINITY : retainMatchMax
+    const matchesMax = retainMatchMax === 0 ? Number.POSITIVE_INFINITY : retainMatchMax
     let after: Uint8Array | null = null
     let count = 0
     do {
       const page = await this.#readPage(job, {
         after,
-        messagesMax: Math.min(PAGE_MESSAGES, most - count),
+        messagesMax: Math.min(PAGE_MESSAGES, matchesMax - count),
         bytesMax: PAGE_BYTES,
       })
-      await this.#mayMatch(page.messages)
+      await this.#waitForRate(page.messages)
       for (const message of page.messages) {
-        while (this.#isWanted(job) && !this.#send(message, job)) await this.#room()
+        while (this.#isWanted(job) && !this.#send(message, job)) await this.#waitForCapacity()
         if (!this.#isWanted(job)) return
         count++
         traffic.retainMatched++
         traffic.retainMatchedBytes += message.payload.length
       }
       after = page.next
-      // Other clients have their turn between two pages.
+      // Yield to other clients between pages.
       if (after !== null) await new Promise<void>((resolve) => front.defer(resolve))
-    } while (after !== null && count < most && this.#isWanted(job))
-    if (after !== null && count >= most) {
-      front.events.report('tenant.quota', tenant, clientId, 0, { resource: 'retainMatchMax', limit: most })
+    } while (after !== null && count < matchesMax && this.#isWanted(job))
+    if (after !== null && count >= matchesMax) {
+      front.events.report('tenant.quota', tenant, clientId, 0, { resource: 'retainMatchMax', limit: matchesMax })
     }
     front.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
   }
 
-  /** Not once the client has unsubscribed: then nothing is added to what it is sent [MQTT-3.10.4-2]. */
+  /** False once the client has unsubscribed, because no further messages may be sent then [MQTT-3.10.4-2]. */
   #isWanted({ filter }: Job): boolean {
     return !this.#stopped && this.#connection.control.subscriptions!.has(filter)
   }
 
-  /** Waits where the tenant reads more retained messages than it may. */
-  async #mayMatch(messages: readonly Message[]): Promise<void> {
+  /** Waits until the tenant's rate limits for retained matches allow these messages. */
+  async #waitForRate(messages: readonly Message[]): Promise<void> {
     const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#connection.use.rates
     const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
     const wait = (rate: Rate, amount: number) =>
@@ -245,11 +255,11 @@ export class RetainedStream {
     await wait(retainMatchBytesPerSecond, bytes)
   }
 
-  /** False where the client has no room for it yet. */
+  /** Sends, queues or skips one message. Returns false if flow control requires waiting first. */
   #send(message: Message, job: Job): boolean {
     const connection = this.#connection
     const { output, control, outbound } = connection
-    assert(outbound !== null, 'Retained messages are sent to open sessions')
+    assert(outbound !== null, 'Retained messages require an open session')
     if (this.#isOld(message)) return true
     if (job.options.noLocal && message.publisher === connection.clientId) return true // [MQTT-3.8.3-3]
     if (!control.mayReceive(message.topic)) return true
@@ -273,7 +283,7 @@ export class RetainedStream {
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
       // The queue is full: the filter stays marked pending, and the session's next connection tries again.
-      else if (at >= 0) this.#owed.delete(job.filter)
+      else if (at >= 0) this.#pendingFilters.delete(job.filter)
       this.wake()
       this.#idle()
     })
@@ -295,11 +305,11 @@ export class RetainedStream {
     })
   }
 
-  #room(): Promise<void> {
+  #waitForCapacity(): Promise<void> {
     const { output, front } = this.#connection
     return new Promise((resolve) => {
       this.#wake = resolve
-      // What waits only for the end of this turn is gone after it.
+      // Output that only waits for the end of this turn will be flushed by then, so check again.
       if (output.queued) front.defer(() => this.wake())
     })
   }
@@ -313,10 +323,10 @@ export class RetainedStream {
     if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
     this.#connection.streaming = false
     this.#live.clear()
-    if (this.#owed.size === 0) return
+    if (this.#pendingFilters.size === 0) return
     const { control, front } = this.#connection
-    if (control.persistent) front.inbox.confirm(control.owner!, [...this.#owed])
-    this.#owed.clear()
+    if (control.persistent) front.inbox.confirm(control.owner!, [...this.#pendingFilters])
+    this.#pendingFilters.clear()
   }
 }
 

@@ -2,13 +2,13 @@ import type { GroupKey } from '../../inbox/index.ts'
 import type { Connection } from '../connection/connection.ts'
 import { passOn } from './shared-redelivery.ts'
 
-/** How often it is looked whether a client has acknowledged anything. */
-const LOOK_MS = 1_000
+/** Interval between checks for new acknowledgements. */
+const CHECK_INTERVAL_MS = 1_000
 
 /**
- * A client without a session that is a member of ordered groups: what their publishers send waits for it alone. Where it
- * acknowledges nothing of what it has for long (`groupSilenceSecondsMax`), others get that, until it does. Those with a session are
- * watched by the feeds of their groups.
+ * Detects a clean session in an ordered shared group that has stopped acknowledging. Each publisher is pinned to one
+ * member, so such a member would block its publishers' messages. After `groupSilenceSecondsMax` its messages go to
+ * other members until it acknowledges again. Persistent members are monitored by their group's feed instead.
  */
 export class Silence {
   readonly #connection: Connection
@@ -18,40 +18,43 @@ export class Silence {
   #isSilent = false
   #stop: () => void
 
-  /** @param groups the ordered ones that it is a member of */
+  /** @param groups returns the ordered groups that the client belongs to */
   constructor(connection: Connection, groups: () => GroupKey[]) {
     this.#connection = connection
     this.#groups = groups
     this.#sinceMs = connection.front.clock.monotonic()
-    this.#stop = this.#lookLater()
+    this.#stop = this.#scheduleCheck()
   }
 
   close(): void {
     this.#stop()
   }
 
-  #lookLater(): () => void {
-    return this.#connection.front.clock.after(LOOK_MS, () => {
-      this.#stop = this.#lookLater()
-      this.#look()
+  #scheduleCheck(): () => void {
+    return this.#connection.front.clock.after(CHECK_INTERVAL_MS, () => {
+      this.#stop = this.#scheduleCheck()
+      this.#check()
     })
   }
 
-  #look(): void {
+  #check(): void {
     const { front, outbound, blocked, session } = this.#connection
     const { acknowledged, inFlight } = outbound!
     const nowMs = front.clock.monotonic()
-    // Where nothing is read, the silence is ours.
+    // While reads are paused, the broker could not have seen an acknowledgement, so that time does not count.
     if (inFlight === 0 || blocked || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // What it has may have come just before the next look.
-    if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + LOOK_MS) void this.#giveToOthers(acknowledged)
-    else if (this.#isSilent) this.#takePart()
+    // Add one check interval, because the first message may have been sent just before a check.
+    if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
+    else if (this.#isSilent) this.#reinstate()
   }
 
-  /** Also of what has come since: other nodes hear late that this member rests. */
-  async #giveToOthers(acknowledged: number): Promise<void> {
+  /**
+   * Suspends this member and redelivers its messages to others. Repeated at each check, because other nodes learn of
+   * the suspension with a delay.
+   */
+  async #suspend(acknowledged: number): Promise<void> {
     const { front, tenant, clientId, outbound, session } = this.#connection
     const answers = await Promise.all(
       this.#groups().map(async (group) => ((await this.#hasOthers(group)) ? [group] : [])),
@@ -61,27 +64,27 @@ export class Silence {
     for (const group of groups) front.table.rest(group, this.#connection, true)
     const unfinished = outbound!.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
-      const text = 'A client of an ordered group acknowledges nothing: others get its share until it does'
+      const text = 'Ordered shared subscriber is not acknowledging: redelivering to other members'
       front.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true
     passOn(this.#connection, unfinished)
-    // What is not of these groups may have waited behind it.
+    // Messages of other subscriptions may have been queued behind the removed ones.
     outbound!.resume()
   }
 
-  #takePart(): void {
+  #reinstate(): void {
     this.#isSilent = false
     for (const group of this.#groups()) this.#connection.front.table.rest(group, this.#connection, false)
   }
 
-  /** Without them it keeps what it has. */
+  /** Whether the group has another active member. If not, this client keeps its messages. */
   async #hasOthers(key: GroupKey): Promise<boolean> {
     const { front, tenant } = this.#connection
     const { group, filter, ordered } = key
     const here = front.table.group(tenant, group, filter, ordered)
     if (here?.members.some(({ subscriber: who }) => who !== this.#connection && !here.resting.has(who))) return true
-    // A topic that the filter matches.
+    // Replace the wildcards to get a topic that matches the filter.
     const { groups } = front.dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []
     if (members.some((member) => member.kind === 'node' && member.node !== front.node && member.count > 0)) return true

@@ -2,10 +2,13 @@ import { remainingExpirySeconds } from '../../base/message.ts'
 import type { Connection } from '../connection/connection.ts'
 import { mayRepeat, type Unfinished } from '../session/shared-inflight.ts'
 
-/** A node that is cut off knows nobody to pass anything on to: it tries again, for the message was acknowledged. */
-const AGAIN_MS = 1_000
+/**
+ * Retry delay for a failed redelivery, for example on a partitioned node. The publisher already has its
+ * acknowledgement, so the message must not be dropped.
+ */
+const RETRY_MS = 1_000
 
-/** Other members of its shared groups get what a client without a session has left unfinished. */
+/** Redelivers a clean session's unacknowledged shared-subscription messages to other members of the group. */
 export function passOn(connection: Connection, unfinished: readonly Unfinished[]): void {
   const { front, tenant, clientId } = connection
   for (const each of unfinished) {
@@ -17,7 +20,7 @@ export function passOn(connection: Connection, unfinished: readonly Unfinished[]
     }
     front.router.passOn(each, expirySeconds, (error) => {
       if (error === null) return
-      if (mayRepeat(error, qos) && !front.stopping()) front.clock.after(AGAIN_MS, () => passOn(connection, [each]))
+      if (mayRepeat(error, qos) && !front.stopping()) front.clock.after(RETRY_MS, () => passOn(connection, [each]))
       else front.events.drop('unroutable', tenant, clientId, topic, qos)
     })
   }

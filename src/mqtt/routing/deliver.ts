@@ -1,7 +1,7 @@
 /**
- * Gives a message to this node's transient subscribers, wherever it came from.
+ * Delivers a message to this node's clean-session subscribers, whether it was published here or on another node.
  *
- * Hot path: without an allocation where the subscribers are plain (bench: `pairs`, `fan-out`).
+ * Hot path: allocates nothing for plain subscribers (bench: `pairs`, `fan-out`).
  */
 import { type Fanout, withoutNoLocal } from './fanout.ts'
 import type { Publication } from './publication.ts'
@@ -21,8 +21,8 @@ export function deliverLocal(publication: Publication, fanout: Fanout): void {
 }
 
 /**
- * False where the tenant has sent on as much as it may: the messages, of so many bytes for each subscriber, are dropped for
- * all of them, and counted.
+ * Charges `bytes` per subscriber to the tenant's fan-out rate. If that is exceeded, counts the messages as dropped for
+ * every subscriber and returns false.
  */
 export function mayFanOut(
   { targets, rate }: Fanout,
@@ -57,8 +57,8 @@ function sendPlain(publication: Publication, subscribers: readonly Subscriber[],
 }
 
 /**
- * Appends `count` QoS 0 packets of `size` bytes in all, or drops them where the client is too slow. Returns how many
- * clients took them, for the caller to count: 1 or 0.
+ * Appends `count` QoS 0 packets with a total of `size` bytes, or drops them if the client is too slow. Returns 1 if
+ * they were sent and 0 if not, for the caller to add up.
  */
 export function sendQos0(
   subscriber: Subscriber,

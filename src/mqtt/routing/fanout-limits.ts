@@ -3,34 +3,43 @@ import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantUse } from '../../tenant/index.ts'
 
-/** Why a message of so many bytes may not go to all queues and groups that match; null where it may. */
+/** Returns an error if the message's fan-out to queues and groups exceeds a tenant limit, and null otherwise. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {
   const { queueFanoutMax, queueFanoutBytesMax, groupFanoutMax } = settings
   const queues = entry.inboxes.length
   if (queueFanoutMax > 0 && queues > queueFanoutMax) return excess(queues, 'queues', 'queueFanoutMax', queueFanoutMax)
   if (queueFanoutBytesMax > 0 && queues * payloadBytes > queueFanoutBytesMax) {
-    return excess(queues * payloadBytes, 'bytes of queues', 'queueFanoutBytesMax', queueFanoutBytesMax)
+    return excess(queues * payloadBytes, 'queued bytes', 'queueFanoutBytesMax', queueFanoutBytesMax)
   }
   const groups = entry.groups.length
   if (groupFanoutMax > 0 && groups > groupFanoutMax) return excess(groups, 'groups', 'groupFanoutMax', groupFanoutMax)
   return null
 }
 
-/** Why so many bytes more may not wait in queues of the tenant; null where they may. */
+/** Returns an error if queueing `bytes` more would exceed the tenant's storage quota, and null otherwise. */
 export function queueExcess({ tenant, totals }: TenantUse, bytes: number): BrokerError | null {
   if (totals.persistentSessionBytes.fits(bytes)) return null
   return new BrokerError(
     'QUOTA_EXCEEDED',
-    `Cannot queue a message: the sessions of tenant "${tenant}" hold all they may`,
+    `Cannot queue a message: tenant "${tenant}" has reached its session storage quota`,
   )
 }
 
-/** Why a message may not be retained; null where its range decides, which knows what is there. */
+/**
+ * Returns an error if the tenant is known to be over a retained-message quota. On null, the range makes the exact
+ * check.
+ */
 export function retainExcess({ tenant, totals }: TenantUse, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null
-  return new BrokerError('QUOTA_EXCEEDED', `Cannot retain a message: tenant "${tenant}" may retain no more`)
+  return new BrokerError(
+    'QUOTA_EXCEEDED',
+    `Cannot retain a message: tenant "${tenant}" has reached its retained message quota`,
+  )
 }
 
 function excess(count: number, what: string, name: string, max: number): BrokerError {
-  return new BrokerError('QUOTA_EXCEEDED', `Cannot queue a message: it is for ${count} ${what}, and ${name} is ${max}`)
+  return new BrokerError(
+    'QUOTA_EXCEEDED',
+    `Cannot queue a message: fan-out to ${count} ${what} exceeds ${name} (${max})`,
+  )
 }

@@ -5,52 +5,54 @@ import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
-/** What a fanout is made from: a match, or what another node says that it matched. */
+/** The match result from which a fan-out is built. It is computed locally or received from another node. */
 export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins'>
 
-/** Memory of a fanout alone, of each target with its places in the lists, and of each subscription that it merges. */
+/** Estimated memory of a fan-out itself, of each target, and of each overlapping subscription. */
 const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
 
-/** Receivers of one message, from which on it is {@link Fanout.wide}. */
+/** A fan-out with at least this many receivers is {@link Fanout.wide}. */
 const WIDE = 1_000
 
 /**
- * Who gets a topic's messages on this node, ready for the loop that sends them: derived from a TopicEntry, kept in its
- * `derived` slot, and gone with it.
+ * The receivers of one topic, arranged for the delivery loop. It is derived from a `TopicEntry` and cached in its
+ * `derived` slot, so it is discarded when the routes change.
  */
 export class Fanout {
-  /** Subscribers for whom a QoS 0 packet without retain needs nothing of its own: by wire format. */
+  /** "Plain" subscribers, by protocol version: they can all get the same bytes for a QoS 0 packet without RETAIN. */
   readonly plain3: Subscriber[] = []
   readonly plain5: Subscriber[] = []
-  /** The others: identifiers, no-local, topic aliases. */
+  /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
   readonly special: LocalTarget[] = []
-  /** All of them. */
+  /** All local subscribers, plain and special. */
   readonly targets: LocalTarget[] = []
-  /** The ways to the other nodes that have subscribers. */
+  /** Routes to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
-  /** The node of each of them. */
+  /** The node id for each entry of {@link remotes}. */
   readonly remoteNodes: string[] = []
-  /** What of the tenant's quota the targets use. */
+  /** The tenant's fan-out byte rate, to which local deliveries are charged. */
   readonly rate: Rate
   /** Approximate memory, without {@link inserts}. */
   bytes = FANOUT_BYTES
-  /** Smallest packet limit among the plain ones. */
+  /** The smallest maximum packet size among the plain subscribers. */
   packetBytesMax = Number.POSITIVE_INFINITY
-  /** True where nobody but transient subscribers of this node is concerned: no inbox, group, plugin, other node. */
+  /** True if the only receivers are clean sessions on this node: no inbox, group, plugin or other node. */
   readonly localOnly: boolean
-  /** The same, or transient subscribers of other nodes: nobody who stores it, chooses or answers. */
+  /** True if the only receivers are clean sessions, on any node: no inbox, group or plugin. */
   readonly transientOnly: boolean
-  /** True where other nodes may get it from here: their transient subscribers, sessions, or members of groups. */
+  /** True if the message may go to other nodes: for their clean sessions, for an inbox or for a group. */
   readonly far: boolean
-  /** True where nobody at all is. */
+  /** True if there are no receivers at all. */
   readonly empty: boolean
-  /** True where one message takes as long as hundreds of others. */
+  /** True if there are so many receivers that one message takes as long as hundreds of normal ones. */
   readonly wide: boolean
-  /** What is asked of `inbox` for each QoS, and QoS with RETAIN: as long as no-local plays no part, always the same. */
+  /**
+   * Cached inbox targets for each combination of QoS and RETAIN. Null if groups or No Local make them vary by message.
+   */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
-  /** Whether somebody wants to hear of each message: then every target gets its own by `deliver`. */
+  /** Says whether per-message events have a listener. If so, every target is served individually through `deliver`. */
   readonly watch: MessageWatch
 
   constructor(entry: FanoutEntry, table: LocalTable, node: string, others: OtherNodes | null = null) {
@@ -122,14 +124,15 @@ function merge(target: LocalTarget, options: SubscriptionOptions): void {
   target.noLocal ||= options.noLocal
   target.retainAsPublished ||= options.retainAsPublished
   if (options.subscriptionId === 0) return
-  // One client may have thousands that match: each is added in place. An empty list is shared.
+  // Append in place, because one client may have thousands of matching subscriptions. The shared empty list must not be
+  // modified.
   if (target.subscriptionIds.length === 0) target.subscriptionIds = [options.subscriptionId]
   else target.subscriptionIds.push(options.subscriptionId)
 }
 
 /**
- * What is left of overlapping subscriptions for their own publisher: those without no-local [MQTT-3.8.3-3]; null where
- * none is.
+ * Returns the target for a client's own message: its matching subscriptions without No Local, merged [MQTT-3.8.3-3].
+ * Returns null if there are none.
  */
 export function withoutNoLocal(target: LocalTarget): LocalTarget | null {
   const left = target.overlapping?.filter((options) => !options.noLocal) ?? []

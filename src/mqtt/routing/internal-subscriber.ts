@@ -5,13 +5,13 @@ import { Output } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 
-/** Packets are for clients: a subscriber that is `individual` gets none this way. */
+/** Never written to: an `individual` subscriber gets all its messages through `deliver`. */
 const NO_OUTPUT = new Output({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
 
-/** What clients get is counted: this is none of it. */
+/** Discarded counters, because internal subscribers do not count as client traffic. */
 const NO_TRAFFIC = new Traffic()
 
-/** A subscriber that is no client: it takes messages as values, whatever their size, and acknowledges none. */
+/** A subscriber inside the broker. It receives messages of any size as objects and does not acknowledge them. */
 export class Watcher implements Subscriber {
   readonly version = 5
   readonly clientId = ''
@@ -35,7 +35,7 @@ export class Watcher implements Subscriber {
 
   dropped(): void {}
 
-  /** It shares no work with others. */
+  /** Always 0, because an internal subscriber never joins a shared group. */
   credit(): number {
     return 0
   }

@@ -6,19 +6,22 @@ import { NO_QUOTAS, type QuotaBook, type Rate } from '../../tenant/index.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * The lowest number of a route that an incarnation of this node makes: the routes of each incarnation are above all those
- * of the ones before, whatever the clock does. Earlier versions numbered them by hybrid timestamps, which are lower.
+ * Returns the first route number of a node incarnation. Each incarnation's numbers are above those of all earlier ones,
+ * independent of the clock. Earlier releases used hybrid timestamps, which are lower.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
 }
 
-/** Routes made again at a time. */
+/** Routes re-added concurrently by `renew`. */
 const RENEW_SLICE = 1_000
-/** Routes taken back at a time: thousands of clients may go at once, and new subscriptions must not stand behind all of theirs. */
-const LEAVING_MAX = 500
+/**
+ * Maximum concurrent route removals. Thousands of clients may disconnect together, and new subscriptions must not wait
+ * behind them.
+ */
+const REMOVALS_MAX = 500
 
-/** Says whether somebody listens to what each message causes: the event bus. */
+/** Says whether per-message events have a listener. The event bus implements it. */
 export interface MessageWatch {
   readonly messages: boolean
 }
@@ -26,9 +29,9 @@ export interface MessageWatch {
 const NOBODY: MessageWatch = { messages: false }
 
 export interface LocalTableOptions {
-  /** Default: nobody listens. */
+  /** Default: no listener. */
   events?: MessageWatch
-  /** Default: nobody is limited. */
+  /** Default: no quotas. */
   quotas?: QuotaBook
 }
 
@@ -38,43 +41,49 @@ export type RouteDone = (error: Error | null) => void
 export interface LocalGroup {
   readonly ordered: boolean
   readonly members: LocalTarget[]
-  /** Of an ordered one: members that acknowledge nothing. Others get what comes for them, where there are any. */
+  /**
+   * Members of an ordered group that are suspended for not acknowledging. Other members get their messages, if there
+   * are any.
+   */
   readonly resting: Set<Subscriber>
   /** Where the next round robin starts. */
   next: number
-  readonly route: NodeRoute
-  /** What of the tenant's quota the members use. */
+  readonly route: RouteState
+  /** The tenant's fan-out byte rate, to which deliveries to members are charged. */
   readonly rate: Rate
 }
 
 interface TenantTable {
-  filters: Map<string, { subscribers: Map<Subscriber, SubscriptionOptions>; route: NodeRoute }>
+  filters: Map<string, { subscribers: Map<Subscriber, SubscriptionOptions>; route: RouteState }>
   groups: Map<string, LocalGroup>
   subscriptions: number
-  /** Those of them that are members of groups. */
+  /** How many of the subscriptions are shared. */
   members: number
 }
 
 /**
- * This node's transient subscriptions: filter -> connections, and the node's own route for each filter.
+ * The clean-session subscriptions on this node: the subscribers of each filter, and the node's route for it.
  *
- * A filter has one route however many subscribers it has here. A subscription counts once its route is applied on
- * every match replica: the callback of {@link subscribe} waits for that, also for the second subscriber while the
- * first one's is under way.
+ * A filter has one route, however many local subscribers it has. The callback of {@link subscribe} waits until every
+ * match replica has applied the route. That includes a second subscriber who arrives while the first one's route is
+ * pending.
  */
 export class LocalTable {
   readonly #tenants = new Map<TenantId, TenantTable>()
   readonly #dist: Dist
   readonly #node: string
-  /** Incarnation of this node's routes: grows with every change. */
+  /** The version given to this node's last route change. It increases with every change. */
   #incarnation: number
-  /** No route of this node with a lower incarnation leads to anybody. */
+  /** Routes of this node with a lower incarnation are stale. */
   oldestRoute: number
-  /** Routes that are yet to be taken back, or could not be: tried once a change succeeds, and now and then. */
-  readonly #owed = new Map<string, NodeRouteName>()
-  /** Where {@link settleOwed} is: from the beginning it would pass all that were taken out before. */
-  #nextOwed = this.#owed.values()
-  #leaving = 0
+  /**
+   * Route removals and member count updates that are deferred or have failed. They are retried periodically and after
+   * each successful change.
+   */
+  readonly #deferred = new Map<string, NodeRouteName>()
+  /** The position of {@link settleOwed}. A new iterator for each call would have to skip all deleted entries again. */
+  #nextDeferred = this.#deferred.values()
+  #removalsInFlight = 0
   subscriptions = 0
   readonly watch: MessageWatch
   readonly quotas: QuotaBook
@@ -102,7 +111,7 @@ export class LocalTable {
     return this.#tenants.get(tenant)?.groups.get(groupKey(group, filter, ordered))
   }
 
-  /** Of one subscription, shared or not. */
+  /** Returns the options of one subscription, shared or not. */
   optionsOf(tenant: TenantId, filter: string, who: Subscriber): SubscriptionOptions | undefined {
     const shared = parseSharedFilter(filter)
     if (shared === null) return this.subscribers(tenant, filter)?.get(who)
@@ -118,7 +127,7 @@ export class LocalTable {
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
-      known = { subscribers: new Map(), route: new NodeRoute() }
+      known = { subscribers: new Map(), route: new RouteState() }
       table.filters.set(filter, known)
     }
     if (!known.subscribers.has(who)) this.#count(tenant, table, 1, 0)
@@ -136,7 +145,7 @@ export class LocalTable {
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size > 0) return
     table.filters.delete(filter)
-    this.#tell({ tenant, filter, kind: 'node' })
+    this.#updateInBackground({ tenant, filter, kind: 'node' })
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(tenant)
   }
 
@@ -146,7 +155,7 @@ export class LocalTable {
     let known = table.groups.get(name)
     if (known === undefined) {
       const rate = this.quotas.of(key.tenant).rates.transientFanoutBytesPerSecond
-      known = { ordered: key.ordered, members: [], resting: new Set(), next: 0, route: new NodeRoute(), rate }
+      known = { ordered: key.ordered, members: [], resting: new Set(), next: 0, route: new RouteState(), rate }
       table.groups.set(name, known)
     }
     const member = known.members.findIndex((candidate) => candidate.subscriber === who)
@@ -170,20 +179,20 @@ export class LocalTable {
     known.resting.delete(who)
     this.#count(key.tenant, table, -1, -1)
     if (known.members.length === 0) table.groups.delete(name)
-    this.#tell({ ...key, kind: 'group', count: awakeIn(known) })
+    this.#updateInBackground({ ...key, kind: 'group', count: awakeIn(known) })
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(key.tenant)
   }
 
-  /** See {@link LocalGroup.resting}. */
+  /** Suspends or reinstates a member of an ordered group. See {@link LocalGroup.resting}. */
   rest(key: GroupName, who: Subscriber, rests: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
     if (group === undefined || group.resting.has(who) === rests) return
     if (rests) group.resting.add(who)
     else group.resting.delete(who)
-    this.#tell({ ...key, kind: 'group', count: awakeIn(group) })
+    this.#updateInBackground({ ...key, kind: 'group', count: awakeIn(group) })
   }
 
-  /** Makes all routes again, with incarnations from `first` on; rejects where one could not be made. */
+  /** Adds all routes again, with incarnations starting at `first`. Rejects if one of them fails. */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
     const again: ((done: RouteDone) => void)[] = []
@@ -218,21 +227,21 @@ export class LocalTable {
     this.oldestRoute = Math.max(this.oldestRoute, first)
   }
 
-  /** Tries to take back a route that is owed; where that succeeds, its answer brings the next. */
+  /** Starts one deferred route update. If it succeeds, its callback starts the next. */
   settleOwed(): void {
-    while (this.#owed.size > 0) {
-      const next = this.#nextOwed.next()
+    while (this.#deferred.size > 0) {
+      const next = this.#nextDeferred.next()
       if (next.done) {
-        this.#nextOwed = this.#owed.values()
+        this.#nextDeferred = this.#deferred.values()
         continue
       }
       const what = next.value
-      this.#owed.delete(routeName(what))
+      this.#deferred.delete(routeName(what))
       if (what.kind === 'group') {
         const group = this.group(what.tenant, what.group, what.filter, what.ordered)
-        return this.#tell({ ...what, count: group === undefined ? 0 : awakeIn(group) })
+        return this.#updateInBackground({ ...what, count: group === undefined ? 0 : awakeIn(group) })
       }
-      if (this.subscribers(what.tenant, what.filter) === undefined) return this.#tell(what)
+      if (this.subscribers(what.tenant, what.filter) === undefined) return this.#updateInBackground(what)
     }
   }
 
@@ -254,17 +263,17 @@ export class LocalTable {
     return table
   }
 
-  /** The last subscriber left, or a group has other members: nobody waits for that, but it must come to pass. */
-  #tell(what: NodeRouteName): void {
-    if (this.#leaving >= LEAVING_MAX) {
-      this.#owed.set(routeName(what), what)
+  /** Removes a route or updates a group's member count in the background. A failure is retried later. */
+  #updateInBackground(what: NodeRouteName): void {
+    if (this.#removalsInFlight >= REMOVALS_MAX) {
+      this.#deferred.set(routeName(what), what)
       return
     }
-    this.#leaving++
+    this.#removalsInFlight++
     const stays = what.kind === 'group' && this.group(what.tenant, what.group, what.filter, what.ordered) !== undefined
     this.#change(stays ? 'add' : 'remove', what, (error) => {
-      this.#leaving--
-      if (error !== null) this.#owed.set(routeName(what), what)
+      this.#removalsInFlight--
+      if (error !== null) this.#deferred.set(routeName(what), what)
     })
   }
 
@@ -286,12 +295,14 @@ export class LocalTable {
     }
     this.#dist.changeWith(change, (error) => {
       done(error)
-      if (error === null && this.#owed.size > 0) this.settleOwed()
+      if (error === null && this.#deferred.size > 0) this.settleOwed()
     })
   }
 }
 
-/** With none, other nodes send to this one only where no member is awake anywhere. */
+/**
+ * Number of members that are not suspended. At 0, other nodes send to this one only if no node has an active member.
+ */
 export function awakeIn({ members, resting }: LocalGroup): number {
   return members.length - resting.size
 }
@@ -306,21 +317,21 @@ export interface GroupName {
 type NodeRouteName = { kind: 'node'; tenant: TenantId; filter: string } | ({ kind: 'group'; count: number } & GroupName)
 
 /**
- * The route of one filter: pending until its latest add was applied. Order needs no state here: changes of one key are
- * applied in the order of the calls, and the higher incarnation wins.
+ * Tracks whether the latest add of one route has been applied. It needs no ordering state: changes to one key are
+ * applied in call order, and the higher incarnation wins.
  */
-class NodeRoute {
+class RouteState {
   #generation = 0
   #present = 0
   #waiting: { generation: number; done: RouteDone }[] = []
   #started = 0
 
-  /** A new add is needed. */
+  /** Marks the route as needing a new add. */
   begin(): void {
     this.#generation++
   }
 
-  /** Calls back when the latest add is applied; starts it with `start` where it is not under way. */
+  /** Calls `done` when the latest add is applied. Calls `start` if that add is not in flight yet. */
   wait(done: RouteDone, start: (finished: RouteDone) => void): void {
     const generation = this.#generation
     if (this.#present === generation) return done(null)
@@ -343,7 +354,7 @@ function groupKey(group: string, filter: string, ordered: boolean): string {
   return `${ordered ? 'o' : 's'}/${group}/${filter}`
 }
 
-/** The reverse: group names hold no `/`. */
+/** The inverse of `groupKey`. Group names cannot contain `/`. */
 function nameOfGroup(tenant: TenantId, key: string): GroupName {
   const cut = key.indexOf('/', 2)
   return { tenant, ordered: key[0] === 'o', group: key.slice(2, cut), filter: key.slice(cut + 1) }

@@ -1,9 +1,9 @@
 /**
- * One message on its way to local subscribers, as ranges of the buffer it arrived in.
+ * The message currently being routed, held as byte ranges of the buffer in which it arrived.
  *
- * Hot path: one Publication serves all messages, filled anew for each. The packet is encoded at most once for each wire
- * shape (3.x or 5, with or without packet id) and copied into each subscriber's output with the packet id patched in;
- * where the packet that arrived has the right shape already it is the template (bench: `pairs`, `fan-out`).
+ * Hot path: one Publication is reused for all messages. The packet is encoded at most once per wire format (MQTT 3.x or
+ * 5, with or without packet id) and copied into each subscriber's output with the packet id patched in. If the incoming
+ * packet already has the right format, it serves as the template (bench: `pairs`, `fan-out`).
  */
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
 import {
@@ -15,12 +15,12 @@ import {
   writePublish,
 } from '../codec/index.ts'
 
-/** Encoded PUBLISH with retain and DUP clear; QoS bits are patched in. */
+/** An encoded PUBLISH that is shared by subscribers. The flags and the packet id are patched in for each of them. */
 export class Template {
   buffer: Buffer = NO_BUFFER
   start = 0
   end = 0
-  /** Offset of the packet id from `start`; -1 where the packet has none. */
+  /** Offset of the packet id from `start`, or -1 if the packet has none. */
   packetIdAt = -1
   valid = false
 }
@@ -36,21 +36,27 @@ export class Publication {
   payloadBuffer: Uint8Array = NO_BUFFER
   payloadStart = 0
   payloadEnd = 0
-  /** Raw forwardable properties. */
+  /** The encoded properties that are forwarded to subscribers. */
   properties: Uint8Array = NO_BYTES
   qos: QoS = 0
   retain = false
-  /** What is left of it, for packets; and all of it, from `timestamp` on. */
+  /**
+   * `expirySeconds` is the remaining expiry interval, sent in packets. `lifeSeconds` is the original one, counted from
+   * `timestamp`.
+   */
   expirySeconds = NO_EXPIRY
   lifeSeconds = NO_EXPIRY
   timestamp = 0
   publisher = ''
-  /** Its group had no member any more where it was sent first: if that is so again, it is given up. */
+  /**
+   * True if the message was already redirected once because its group had no member on the target node. A second miss
+   * drops it.
+   */
   astray = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
 
-  /** From a packet just read. Valid until the next read. */
+  /** Loads a packet that was just read. The contents are valid until the next read. */
   fromView(view: PublishView, version: ProtocolVersion, topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
     this.topicBuffer = this.payloadBuffer = view.buffer
@@ -72,14 +78,14 @@ export class Publication {
     template.valid = true
   }
 
-  /** Gives the topic's bytes where the packet carried only an alias. */
+  /** Sets the topic's bytes, for a packet that carried only a topic alias. */
   setTopicBytes(bytes: Uint8Array): void {
     this.topicBuffer = bytes
     this.topicStart = 0
     this.topicEnd = bytes.length
   }
 
-  /** From a stored or made message: a will, a group's, the API's. */
+  /** Loads a message object, such as a will, a queued message or one from the HTTP API. */
   fromMessage(message: Message, expirySeconds: number = message.expirySeconds): void {
     this.#reset(message.topic, message.publisher, message.timestamp)
     this.setTopicBytes(Buffer.from(message.topic))
@@ -94,14 +100,17 @@ export class Publication {
     this.#message = message
   }
 
-  /** The packet for subscribers of `version`, encoded once. `withId`: QoS > 0. */
+  /** Returns the packet for subscribers of `version`, encoding it on first use. `withId` is true for QoS 1 and 2. */
   template(version: ProtocolVersion, withId: boolean): Template {
     const template = this.#templates[(version === 5 ? 2 : 0) + (withId ? 1 : 0)]!
     if (!template.valid) this.#encode(template, version, withId)
     return template
   }
 
-  /** The message as an object of its own, for inboxes, retain and queues; made once, its bytes copied. */
+  /**
+   * Returns a copy of the message that outlives the read buffer, for inboxes, the retained store and queues. It is
+   * created once.
+   */
   message(): Message {
     this.#message ??= {
       topic: this.topic,
@@ -140,7 +149,7 @@ export class Publication {
     prepared.qos = withId ? 1 : 0
     prepared.packetId = withId ? 1 : 0
     const size = publishSize(prepared)
-    // Not pooled memory: a lone packet is handed to the transport as it is, and may wait there.
+    // Not a reused buffer: the packet may be handed to a transport without a copy, and may wait there.
     template.buffer = Buffer.allocUnsafe(size)
     template.start = 0
     template.end = writePublish(template.buffer, 0, prepared)
@@ -148,7 +157,7 @@ export class Publication {
     template.valid = true
   }
 
-  /** For whoever sets the other fields one by one. Valid until the next message. */
+  /** Starts a new message whose other fields the caller sets directly. */
   begin(topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
   }

@@ -2,10 +2,13 @@ import type { TenantId } from '../../base/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { Backlog } from './tenant-backpressure.ts'
 
-/** `matched` counts receivers, 0 = nobody. */
+/** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void
 
-/** Where a publish came from: it is read later while much is under way for it. A size counts commands and KiB. */
+/**
+ * The publishing connection, used to apply backpressure. A `size` is the number of storage commands plus the payload in
+ * KiB.
+ */
 export interface Source {
   requestBegan(size: number): void
   requestEnded(size: number): void
@@ -14,14 +17,14 @@ export interface Source {
 }
 
 /**
- * Counts what a publish waits for. It fails with its first part: what the client publishes behind it has to fail too, and would be
- * stored while the other parts take their time.
+ * Tracks the operations that a publish waits for. It reports the first failure immediately, because the client's later
+ * publishes must fail too and would otherwise be stored in the meantime.
  */
 export class Waiter {
   matched = 0
-  /** The publisher is answered only when all is done. */
+  /** True if the acknowledgement waits for the operations to finish. */
   readonly waits: boolean
-  /** For it, what majorities have received is done. */
+  /** True if a write counts as finished once a quorum has received it, before it is on disk. */
   readonly early: boolean
   readonly #source: Source | null
   #open = 1
@@ -35,7 +38,10 @@ export class Waiter {
     this.#done = done
   }
 
-  /** What it gives is called when that part is done; false where nobody waits for it, or not any more. */
+  /**
+   * Adds an operation and returns its completion callback. The callback returns false if the publisher was not waiting
+   * for it.
+   */
   expect(): (error: Error | null) => boolean {
     if (!this.waits || this.#open === 0) return ignore
     this.#open++
@@ -53,9 +59,9 @@ export class Waiter {
   }
 
   /**
-   * Who waits for no answer, or whose tenant has much under way, is read no faster than its messages are stored: all tenants
-   * share the queue of a range.
-   * @returns called when these commands are done, or given up
+   * Applies backpressure for a storage write, because all tenants share a range's proposal queue. Reads slow down if
+   * the publisher does not wait for acknowledgements or its tenant has a large backlog.
+   * @returns a function to call when the write has finished or failed
    */
   storing(backlog: Backlog, tenant: TenantId, commands: number, payloadBytes: number): () => void {
     const source = this.#source

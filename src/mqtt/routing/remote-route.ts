@@ -5,44 +5,50 @@ import type { ProtocolVersion } from '../codec/index.ts'
 import type { Publication } from './publication.ts'
 
 /**
- * What became of a message for another node. `accepted`: it is in the buffer of the link; `dropped`: it was given up
- * and counted, nobody waits for it; `full`: QoS 1 and 2 only, it was not taken, see {@link NodeRoute.wait}.
+ * The result of sending a message to another node. `accepted`: it is buffered for the link. `dropped`: it was dropped
+ * and counted. `full`: a QoS 1 or 2 message did not fit, and the caller should use {@link NodeRoute.wait}.
  */
 export type Sent = 'accepted' | 'dropped' | 'full'
 
-/** One topic's way to one other node. Made once for each cached match. */
+/** Sends one topic's messages to one other node. Created once per cached match. */
 export interface NodeRoute {
-  /** Hot: takes neither promise nor closure. The message reaches each of the node's subscribers, and crosses once. */
+  /** Sends the message once, for all of the node's subscribers. Hot path: allocates no promise or closure. */
   send(publication: Publication): Sent
-  /** Sends `count` QoS 0 packets without RETAIN as the bytes that came in. */
+  /** Forwards `count` QoS 0 packets without RETAIN as raw bytes. */
   sendPackets(
     publisher: string,
     timestamp: number,
     packets: { version: ProtocolVersion; buffer: Buffer; start: number; end: number; count: number },
   ): void
-  /** For a message that was `full`: it is sent when there is room; told when it was accepted, or that it was not. */
+  /** Queues a message for which `send` returned `full`. Calls `done` when it is accepted or refused. */
   wait(message: Message, done: (error: Error | null) => void): void
 }
 
-/** A message of QoS 1 or 2 for one member of an unordered shared group that has no inbox. */
+/** A QoS 1 or 2 message for one member of an unordered shared group that has no inbox. */
 export interface GroupMessage {
   tenant: TenantId
   group: MatchedGroup
   message: Message
-  /** No node had a member with room: true where a member of this node takes it all the same. */
+  /**
+   * Fallback if no node has a member with capacity: tries a local member regardless of capacity, and returns true if
+   * there is one.
+   */
   takeHere(message: Message): boolean
 }
 
-/** The other nodes with subscribers, as routing sees them. */
+/** The interface through which routing reaches subscribers on other nodes. */
 export interface OtherNodes {
   route(node: string, tenant: TenantId, topic: string, filters: readonly string[]): NodeRoute
-  /** The way to a group's members on a node, which chooses one of them. */
+  /** Returns the route to a group's members on a node. That node chooses the member. */
   groupRoute(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute
-  /** It is dead or has left, and took its clients along. */
+  /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
-  /** 0 where the group's members on the node had no room a moment ago, or the node is out of reach. */
+  /** Returns 0 if the node is unreachable or its members of the group recently had no capacity. */
   groupCredit(node: string, group: MatchedGroup): number
-  /** Asks node after node until a member has the message. False where too much is under way: it was not taken. */
+  /**
+   * Offers the message to one node after another until a member accepts it. Returns false if too many offers are
+   * pending.
+   */
   ask(message: GroupMessage): boolean
 }
 

@@ -14,7 +14,10 @@ export interface RetainerParts {
   events: Pick<EventBus, 'drop' | 'report'>
 }
 
-/** Retains a message within its tenant's quotas, and tells of it: the same for one that is published and one that is set by hand. */
+/**
+ * Stores a retained message within the tenant's quotas and emits its events. Used for both MQTT publishes and the HTTP
+ * API.
+ */
 export class Retainer {
   readonly #parts: RetainerParts
 
@@ -50,7 +53,7 @@ export class Retainer {
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // Only its range knows what the tenant has.
+    // Only the range knows the tenant's exact usage, so copy its verdict into the local quota.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }

@@ -1,9 +1,8 @@
 /**
- * Sends a message to everybody it concerns: the front end's side of `dist`.
+ * Routes a message to all receivers that `dist` matches for its topic.
  *
- * Hot path: {@link Router.deliverTransient} serves every message for transient subscribers, here and on other nodes,
- * without an allocation; what needs `inbox`, `retain` or a group goes through {@link Router.publish} (bench: `pairs`,
- * `shared`).
+ * Hot path: {@link Router.deliverTransient} serves clean sessions, local and remote, without allocating. Messages for
+ * an inbox, the retained store or a group go through {@link Router.publish} (bench: `pairs`, `shared`).
  */
 
 import { assert } from '../../base/assert.ts'
@@ -36,7 +35,7 @@ import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 const late = new Publication()
 
-/** Memory of what is asked of `inbox` for one session. */
+/** Estimated memory of one cached inbox target. */
 const INSERT_BYTES = 80
 
 export interface RouterParts {
@@ -45,27 +44,27 @@ export interface RouterParts {
   retain: Retain
   table: LocalTable
   settings: SettingsSource
-  /** Where copies for queues and retained messages are counted. */
+  /** Counts queued copies and retained messages. */
   traffic: TenantTraffic
   /** Sub-brokers of plugins by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerGate, 'deliver'>>
   reservedTopics: ReservedTopics
   node: string
-  /** The other nodes; left out where this one is alone. */
+  /** Access to other nodes. Absent on a single node. */
   others?: OtherNodes
-  /** Left out: an acknowledgement does not wait until other nodes have received the message. */
+  /** If absent, an acknowledgement does not wait until other nodes have received the message. */
   receipts?: DeliveryReceipts
   /** Chooses among a group's members on several nodes. */
   random?: Random
-  /** Cluster time. Left out where it never jumps. */
+  /** Cluster time. May be omitted if it never jumps. */
   clock?: Clock
   log: Logger
   events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
 }
 
 /**
- * A QoS 2 publish of a persistent session: inboxes drop repetitions by its number. `repeated`: it may have been routed
- * before, so those who cannot tell a repetition (transient subscribers, and all at QoS 0) do not get it.
+ * Identifies a persistent session's QoS 2 publish, so that inboxes can drop duplicates. If `repeated` is set, it may
+ * have been routed before, and receivers that cannot deduplicate (clean sessions and QoS 0 subscriptions) are skipped.
  */
 export type Repetition = (Dedup & { repeated: boolean }) | null
 
@@ -94,7 +93,7 @@ export class Router {
     this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
   }
 
-  /** The routes of a topic given as bytes, or the reason code that refuses the topic. */
+  /** Looks up the routes of a topic given as bytes. Returns a reason code if the topic is invalid. */
   find(tenant: TenantId, buffer: Buffer, start: number, end: number): TopicSlot | number {
     const known = this.#topics.find(tenant, buffer, start, end)
     if (known !== null) return known
@@ -105,17 +104,20 @@ export class Router {
     return this.#topics.keep(tenant, buffer, start, end, this.#parts.dist.match(tenant, topic))
   }
 
-  /** The same, for a topic that was checked before. */
+  /** Looks up the routes of a topic that has already been validated. */
   match(tenant: TenantId, topic: string): TopicEntry {
     return this.#parts.dist.match(tenant, topic)
   }
 
-  /** Whether QoS 1 and 2 may be matched here now: see {@link Dist.isSure}. */
+  /** Whether this node holds the match lease that QoS 1 and 2 require. See {@link Dist.isSure}. */
   isSure(tenant: TenantId): boolean {
     return this.#parts.dist.isSure(tenant)
   }
 
-  /** Calls back when the message may be matched here, at once where it may, or with an error. */
+  /**
+   * Calls `done` once this node holds the match lease, or with an error. Synchronous for QoS 0 or if the lease is
+   * already held.
+   */
   whenSure(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.isSure(tenant)) return done(null)
     const bytes = message.topic.length + message.payload.length + message.properties.length
@@ -134,18 +136,18 @@ export class Router {
     return clock === undefined ? 0 : clock.now() - clock.monotonic()
   }
 
-  /** The tenant's limits on topics. */
+  /** Checks a topic against the tenant's limits on length and levels. */
   allowsTopic(tenant: TenantId, topic: string, bytes: number): boolean {
     const settings = this.#parts.settings.of(tenant)
     if (bytes > settings.topicBytesMax) return false
     const levels = topic.split('/')
     if (levels.length > settings.topicLevelsMax) return false
-    // Where all of it is short enough, so is each level.
+    // If the whole topic is within the level limit, so is each level.
     if (bytes <= settings.topicLevelBytesMax) return true
     return levels.every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
   }
 
-  /** Where the broker alone publishes: a client's message or will is refused there. */
+  /** True for topics that only the broker may publish to. Client messages and wills are refused there. */
   isReserved(tenant: TenantId, topic: string): boolean {
     return this.#parts.reservedTopics.has(tenant, topic)
   }
@@ -160,7 +162,7 @@ export class Router {
     return fanout
   }
 
-  /** QoS 0 without RETAIN where the fanout is `transientOnly`: nobody answers, so nobody waits. */
+  /** Delivers a QoS 0 message without RETAIN to a `transientOnly` fan-out. There is nothing to wait for. */
   deliverTransient(publication: Publication, fanout: Fanout): void {
     deliverLocal(publication, fanout)
     const { remotes } = fanout
@@ -168,9 +170,9 @@ export class Router {
   }
 
   /**
-   * Routes a message to everybody. `done` is called once: when every matching inbox and, with RETAIN, the retained
-   * message is committed; at once where there is nothing to wait for. The tenant's `durability` may say that it is enough
-   * when majorities have it in memory, or nothing at all, as with QoS 0.
+   * Routes a message to all receivers. `done` is called once, when every inbox write and any retained write is
+   * committed, or synchronously if there is nothing to wait for. The tenant's `durability` can lower that to a quorum
+   * in memory, or to no wait as for QoS 0.
    */
   publish(
     tenant: TenantId,
@@ -184,13 +186,16 @@ export class Router {
     this.#send(tenant, publication, entry, dedup, new Waiter(durability, done, source))
   }
 
-  /** As {@link publish}, of a message that was kept until now. */
+  /** Like {@link publish}, for a message object that had to wait before being routed. */
   publishKept(tenant: TenantId, message: Message, dedup: Repetition, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
     this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done, source)
   }
 
-  /** Publishes a message that did not come from a packet (a will, the API's): always waits for what it stores. */
+  /**
+   * Publishes a message that did not come from a packet, such as a will or an HTTP publish. Always waits until its
+   * writes are committed.
+   */
   publishMessage(tenant: TenantId, message: Message, dedup: Repetition = null): Promise<number> {
     return new Promise((resolve, reject) => {
       this.whenSure(tenant, message, (refusal) => {
@@ -202,7 +207,10 @@ export class Router {
     })
   }
 
-  /** A member of a shared group has left without the message: another one gets it, where there is one. */
+  /**
+   * Redelivers a shared group's message to another member, if there is one, after its member left without acknowledging
+   * it.
+   */
   passOn(
     { group: key, message, astray = false }: Unfinished,
     expirySeconds: number,
@@ -228,7 +236,7 @@ export class Router {
     const fanout = this.fanout(entry)
     const excess = fanout.transientOnly ? null : this.#excess(tenant, publication, entry)
     if (excess !== null && waiter.waits) {
-      // Before anybody has it: who is told sends it again.
+      // Fail before any subscriber gets the message, because the publisher will send it again.
       waiter.expect()(excess)
       return waiter.close()
     }
@@ -239,11 +247,12 @@ export class Router {
     }
     waiter.matched += fanout.targets.length + fanout.remotes.length
     if (publication.retain) this.#retain(tenant, publication, waiter)
-    if (!fanout.transientOnly && excess === null) this.#deliverBeyond(tenant, publication, entry, dedup, waiter)
+    if (!fanout.transientOnly && excess === null)
+      this.#deliverToInboxesAndGroups(tenant, publication, entry, dedup, waiter)
     waiter.close()
   }
 
-  /** Why the tenant's limits keep the message from queues and groups; null where they do not. */
+  /** Returns an error, and reports a drop, if the message exceeds the tenant's fan-out limits for queues and groups. */
   #excess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
     const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
     if (excess !== null) {
@@ -252,7 +261,10 @@ export class Router {
     return excess
   }
 
-  /** The answer to the publisher waits for room in the links' buffers, and for the receipts of nodes that keep up. */
+  /**
+   * Forwards the message to other nodes. The publisher's acknowledgement waits for link buffer space and for the
+   * receipts of nodes that are not lagging.
+   */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: Waiter): void {
     const { remotes } = fanout
     for (let i = 0; i < remotes.length; i++) {
@@ -263,33 +275,34 @@ export class Router {
     }
   }
 
-  /** To inboxes and groups. */
-  #deliverBeyond(
+  /** Delivers the message to inboxes and shared groups. */
+  #deliverToInboxesAndGroups(
     tenant: TenantId,
     publication: Publication,
     entry: TopicEntry,
     dedup: Repetition,
     waiter: Waiter,
   ): void {
-    const again = dedup?.repeated ?? false
+    const repeated = dedup?.repeated ?? false
     const { inserts } = this.fanout(entry)
     let targets: readonly InsertTarget[]
     if (inserts === null) {
       const own = insertTargets(publication, entry)
       for (const group of entry.groups) {
-        const outcome = this.#groups.deliver(tenant, publication, group, again, () => waiter.expect())
+        const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => waiter.expect())
         if (outcome === 'taken') waiter.matched++
         else if (outcome === 'inbox') own.push(groupTarget(group, publication))
       }
       targets = own
-    } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#keptTargets(publication, entry)
+    } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // QoS 0 goes past the queue, which alone can tell a repetition: it may be lost, and must not come twice (MQTT 5.0 3.8.4).
-    if (again) targets = targets.filter(({ qos }) => qos > 0)
+    // QoS 0 bypasses the queue, which does the deduplication. Skip it: it may be lost but must not be duplicated (MQTT
+    // 5.0 3.8.4).
+    if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
 
-  #keptTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
+  #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
     const targets = insertTargets(publication, entry)
     this.#parts.dist.weigh(entry, targets.length * INSERT_BYTES)
     return targets
@@ -298,7 +311,7 @@ export class Router {
   #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: Waiter): void {
     const broker = this.#parts.brokers.get(route.broker)
     if (broker === undefined) {
-      // This node was not given the plugin that others have.
+      // The route names a plugin that is installed on other nodes but not on this one.
       return this.#parts.events.drop('unroutable', tenant, message.publisher, message.topic, message.qos)
     }
     waiter.matched++
@@ -330,7 +343,7 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // QoS 0 that goes past the log waits for no range, which may be out of reach.
+    // QoS 0 that bypasses the Raft log gets no backpressure, so an unavailable range cannot block its publisher.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
@@ -343,12 +356,12 @@ export class Router {
         const result = results![i]
         if (result === 'absent') {
           this.#removeStale(tenant, target, { inboxes, groups })
-          if (!dedup?.repeated) this.#toOthers(tenant, message, target, groups, waiter)
+          if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, waiter)
         } else if (
           result === 'dropped' &&
-          (target.qos > 0 || !this.#toOthers(tenant, message, target, groups, waiter))
+          (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, waiter))
         ) {
-          // An entry of the queue gave way, or this one found no room.
+          // The queue was full, and dropped either an older entry or this one.
           const reason = target.qos === 0 ? 'offline' : 'queue-full'
           this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
         }
@@ -360,7 +373,7 @@ export class Router {
   }
 
   /** Gives a message that a group's queue did not take directly to a clean member. Returns false if there is none. */
-  #toOthers(
+  #toCleanMember(
     tenant: TenantId,
     message: Message,
     { inbox }: InsertTarget,
@@ -377,7 +390,10 @@ export class Router {
     return this.#groups.deliver(tenant, late, { ...left, members }, false, () => waiter.expect()) === 'taken'
   }
 
-  /** Where the publisher waits it is told, and sends the message again; else it is lost for these sessions. */
+  /**
+   * Reports a failed inbox write. A publisher that waits gets the error and can resend. Otherwise the message is
+   * counted as dropped.
+   */
   #notQueued(tenant: TenantId, message: Message, count: number, publisherWaits: boolean, error: Error): void {
     const { events } = this.#parts
     const { topic, qos, publisher } = message
@@ -386,7 +402,10 @@ export class Router {
     if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos, count)
   }
 
-  /** The session is gone or newer: its route goes by incarnation, so that a newer one stays. */
+  /**
+   * Removes the routes of a session that no longer exists. The removal names the incarnation, so a newer session keeps
+   * its routes.
+   */
   #removeStale(tenant: TenantId, target: InsertTarget, entry: Pick<TopicEntry, 'inboxes' | 'groups'>): void {
     const { inbox, incarnation } = target
     const matched = entry.inboxes.find((candidate) => candidate.inbox === inbox)
@@ -451,7 +470,7 @@ function toInsertTarget(matched: MatchedInbox, publication: Publication): Insert
 
 function groupTarget(group: MatchedGroup, publication: Publication): InsertTarget {
   const member = group.members.find((candidate) => candidate.kind === 'inbox')
-  assert(member?.kind === 'inbox', 'A group whose inbox is to take a message has one')
+  assert(member?.kind === 'inbox', 'A group message is queued only if the group has an inbox')
   const { inbox, incarnation } = member
   return { inbox, incarnation, qos: publication.qos, retain: publication.retain, subscriptionIds: NO_IDS }
 }

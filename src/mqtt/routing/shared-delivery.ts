@@ -22,36 +22,42 @@ export interface GroupDeliveryParts {
   queuesServeAll?: () => boolean
 }
 
-/** `inbox`: the group's own inbox is to take it. `nobody`: there is no member any more. */
+/**
+ * `taken`: a member or its node has the message. `inbox`: the caller must write it to the group's inbox. `nobody`: the
+ * group has no members.
+ */
 export type GroupOutcome = 'taken' | 'inbox' | 'nobody'
 
-/** Asks for the callback of something that the publisher's answer waits for. */
+/** Registers an operation that the publisher's acknowledgement waits for, and returns its completion callback. */
 type Expect = () => (error: Error | null) => void
 
 const late = new Publication()
 
 /**
- * Which member of a shared group gets a message, on this node and on others.
+ * Chooses the member of a shared group that gets a message, on this node or another.
  *
- * If the group has a queue, the queue takes every message and assigns it to a connected member, persistent or clean. The rules
- * below apply to groups without a queue, and to all groups until every node supports clean members of queues.
+ * If the group has a queue, the queue takes every message and assigns it to a connected member, persistent or clean.
+ * The rules below apply to groups without a queue, and to all groups until every node supports clean members of queues.
  *
- * Unordered: a member here that has room (where the tenant wants all nodes alike: when it is this node's turn); else one
- * on another node. With QoS 0 the node is chosen by what is known; with QoS 1 and 2 node after node is asked, unless the
- * group has an inbox, which takes what nobody here has room for: it commits before the publisher is answered. Ordered:
- * the publisher's rendezvous over all members, whatever their room.
+ * Unordered groups prefer a local member with capacity. Unless `groupStrategy` is `local`, they do so only for this
+ * node's share of the messages. Otherwise QoS 0 goes to a node chosen by its last known capacity. QoS 1 and 2 go to the
+ * group's inbox if it has one, and are otherwise offered to one node after another.
+ *
+ * Ordered groups choose by rendezvous hashing of the publisher over all members, regardless of capacity.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
   readonly #routes = new WeakMap<MatchedGroup, Map<string, NodeRoute>>()
-  #asked: MatchedGroup | null = null
+  #pickedGroup: MatchedGroup | null = null
   readonly #creditOf = (node: string) => (node === this.#parts.node ? 0 : this.#othersCredit(node))
 
   constructor(parts: GroupDeliveryParts) {
     this.#parts = parts
   }
 
-  /** @param again transient members may have had it before: only the inbox can tell */
+  /**
+   * @param again true if the message may be a duplicate; it then goes only to the group's inbox, which can deduplicate
+   */
   deliver(
     tenant: TenantId,
     publication: Publication,
@@ -65,23 +71,23 @@ export class GroupDelivery {
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     if (group.ordered) return this.#deliverOrdered(tenant, publication, group, local, expect)
     if (others === null || !group.members.some((member) => member.kind === 'node' && member.node !== node)) {
-      // A transient member with room is online now; the group's inbox takes the rest.
-      return giveLocal(local, publication, rest === 'nobody') ? 'taken' : rest
+      // Prefer a connected local member with capacity. The group's inbox takes the rest.
+      return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
     }
     const isTurn = this.#parts.settings.of(tenant).groupStrategy === 'local' || this.#isLocalTurn(group)
-    if (isTurn && giveLocal(local, publication, false)) return 'taken'
+    if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
     if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local)
     if (rest === 'inbox') return rest
     const message = publication.message()
     const taken = others.ask({ tenant, group, message, takeHere: (late) => this.#takeHere(tenant, group, late) })
     if (!taken) {
-      const text = `Cannot send to group "${group.group}": too much is under way to its members; send again later`
+      const text = `Cannot send to shared group "${group.group}": too many messages are pending; try again later`
       expect()(new BrokerError('OVERLOADED', text))
     }
     return 'taken'
   }
 
-  /** By chance, as often as the members of this node are among all. */
+  /** Returns true at random, with a probability equal to this node's share of the group's members. */
   #isLocalTurn({ members }: MatchedGroup): boolean {
     let [here, all] = [0, 0]
     for (const member of members) {
@@ -107,7 +113,7 @@ export class GroupDelivery {
     }
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null || member.node === node) {
-      return giveLocal(local, publication, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
+      return deliverToLocalMember(local, publication, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
     }
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
@@ -116,7 +122,7 @@ export class GroupDelivery {
     return 'taken'
   }
 
-  /** The last member there has left or rests, or the node is gone: its route is still to tell. */
+  /** True if the node is gone or has no active member, although its route has not been updated yet. */
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
     if (node !== this.#parts.node) return this.#parts.others?.isGone(node) ?? false
     return local === undefined || awakeIn(local) === 0
@@ -130,7 +136,7 @@ export class GroupDelivery {
   ): GroupOutcome {
     const member = this.#pick(group, publication.publisher)
     if (member?.kind === 'inbox') return 'inbox'
-    if (member === null) return giveLocal(local, publication, true) ? 'taken' : 'nobody'
+    if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
     this.#route(member.node, tenant, publication.topic, group).send(publication)
     return 'taken'
   }
@@ -138,18 +144,18 @@ export class GroupDelivery {
   #takeHere(tenant: TenantId, group: MatchedGroup, message: Message): boolean {
     const local = this.#parts.table.group(tenant, group.group, group.filter, group.ordered)
     late.fromMessage(message)
-    return giveLocal(local, late, true)
+    return deliverToLocalMember(local, late, true)
   }
 
   #pick(group: MatchedGroup, publisherKey: string): GroupMember | null {
     const { random, node } = this.#parts
-    this.#asked = group
+    this.#pickedGroup = group
     const options = { ordered: group.ordered, publisherKey, random, localNode: node, creditOf: this.#creditOf }
     return pickMember(group.members, options)
   }
 
   #othersCredit(node: string): number {
-    return this.#parts.others!.groupCredit(node, this.#asked!)
+    return this.#parts.others!.groupCredit(node, this.#pickedGroup!)
   }
 
   #route(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute {
@@ -165,15 +171,19 @@ function hasInbox(group: MatchedGroup): boolean {
   return group.members.some((member) => member.kind === 'inbox')
 }
 
-/** As to any transient subscriber: what is over the tenant's quota is dropped, and counted. */
+/** Delivers to a group member, or counts a drop if the tenant's fan-out rate is exceeded. */
 export function giveMember({ rate }: LocalGroup, publication: Publication, member: LocalTarget): void {
   if (rate.take(publication.payloadBytes)) deliverTo(publication, member)
   else member.subscriber.dropped(1, 'quota', publication.topic, publication.qos)
 }
 
-/** True where a member of this node has it now. */
-function giveLocal(local: LocalGroup | undefined, publication: Publication, evenWithoutRoom: boolean): boolean {
-  const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, evenWithoutRoom)
+/** Delivers to a member on this node. Returns false if none could take the message. */
+function deliverToLocalMember(
+  local: LocalGroup | undefined,
+  publication: Publication,
+  ignoreCapacity: boolean,
+): boolean {
+  const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, ignoreCapacity)
   if (chosen === null) return false
   giveMember(local!, publication, chosen)
   return true

@@ -2,13 +2,14 @@ import type { LocalGroup } from './local-table.ts'
 import type { LocalTarget } from './subscriber.ts'
 
 /**
- * Which of this node's members gets the next message of a shared group.
+ * Chooses the local member that gets the next message of a shared group.
  *
- * Unordered: round robin over those that have room. Ordered: rendezvous of the publisher over the members that do not rest, so
- * that one publisher's messages stay with one member and few move when members change.
- * @param evenWithoutRoom false where somebody else can take the message when no member has room
+ * Unordered groups use round robin over the members with capacity. Ordered groups use rendezvous hashing of the
+ * publisher over the members that are not suspended, so a publisher stays with one member and few publishers move when
+ * membership changes.
+ * @param ignoreCapacity true to choose a member even if none has capacity
  */
-export function pickLocalMember(group: LocalGroup, publisher: string, evenWithoutRoom: boolean): LocalTarget | null {
+export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapacity: boolean): LocalTarget | null {
   const members = group.members
   if (members.length === 0) return null
   let chosen = -1
@@ -18,7 +19,7 @@ export function pickLocalMember(group: LocalGroup, publisher: string, evenWithou
       const candidate = (group.next + i) % members.length
       if (members[candidate]!.subscriber.credit() > 0) chosen = candidate
     }
-    if (chosen < 0 && evenWithoutRoom) chosen = group.next % members.length
+    if (chosen < 0 && ignoreCapacity) chosen = group.next % members.length
     group.next = (chosen + 1) % members.length
   }
   if (chosen < 0) return null
@@ -30,9 +31,9 @@ function rendezvous(group: LocalGroup, publisher: string): number {
   let best = -1
   let bestWeight = -1
   const { members, resting } = group
-  const passesOver = resting.size > 0 && resting.size < members.length
+  const skipsSuspended = resting.size > 0 && resting.size < members.length
   for (let i = 0; i < members.length; i++) {
-    if (passesOver && resting.has(members[i]!.subscriber)) continue
+    if (skipsSuspended && resting.has(members[i]!.subscriber)) continue
     const weight = hashText(members[i]!.subscriber.clientId, hashText(publisher, 0x811c9dc5))
     if (weight > bestWeight) {
       bestWeight = weight

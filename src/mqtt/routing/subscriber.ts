@@ -5,48 +5,57 @@ import type { Traffic } from '../connection/traffic-counters.ts'
 import type { Output } from '../connection/write-buffer.ts'
 import type { Publication } from './publication.ts'
 
-/** What routing sees of a connection with transient subscriptions. */
+/** The part of a clean-session connection that routing needs. */
 export interface Subscriber {
   readonly version: ProtocolVersion
   readonly clientId: string
   readonly output: Output
-  /** Of its tenant: all subscribers of a topic have the same. */
+  /** The tenant's counters, which are the same for all subscribers of a topic. */
   readonly traffic: Traffic
-  /** Largest packet the client takes. */
+  /** The client's maximum packet size. */
   readonly clientPacketBytesMax: number
-  /** Waiting bytes at which QoS 0 is dropped. */
+  /** Maximum buffered output. Above it, QoS 0 is dropped. */
   readonly outputBytesMax: number
-  /** True where no two packets are alike: topic aliases are in use towards this client. */
+  /** True if packets must be encoded individually for this subscriber, for example because it uses topic aliases. */
   readonly individual: boolean
-  /** True while retained messages are streamed: each live topic is noted, so that none older follows. */
+  /**
+   * True while retained messages are being sent. Live messages are then reported to `noteLive`, so that no older
+   * retained message follows them.
+   */
   streaming: boolean
   noteLive(topic: string, timestamp: number): void
-  /** Messages were dropped: the client reads too slowly, the packet is too large for it, or its tenant used up a quota. */
+  /**
+   * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a
+   * quota.
+   */
   dropped(count: number, reason: 'slow-consumer' | 'too-large' | 'quota', topic: string, qos: number): void
-  /** Everything but the plain QoS 0 case. */
+  /** Delivers a message in all cases except plain QoS 0, which is written to `output` directly. */
   deliver(publication: Publication, target: LocalTarget): void
-  /** How much more it takes now: 0 = none. For the choice of a shared group's member. */
+  /** How many more messages the subscriber can take now. Used to choose a shared group's member. */
   credit(): number
 }
 
-/** One subscriber of a topic with its matching subscriptions merged: one copy, highest QoS, every identifier. */
+/**
+ * A subscriber with its matching subscriptions merged: it gets one copy, at the highest QoS, with all subscription
+ * identifiers.
+ */
 export interface LocalTarget {
   readonly subscriber: Subscriber
   qos: number
-  /** True where one of the subscriptions has no-local. */
+  /** True if at least one of the subscriptions has No Local. */
   noLocal: boolean
   retainAsPublished: boolean
   subscriptionIds: number[]
-  /** The subscriptions themselves where more than one matched; else null. */
+  /** The individual subscriptions if more than one matched, and null otherwise. */
   overlapping: SubscriptionOptions[] | null
-  /** Of which it is a member: the message goes to nobody else unless it leaves. */
+  /** The shared group through which the subscriber gets the message, or null for a normal subscription. */
   readonly group: GroupKey | null
 }
 
-/** Never changed: see `merge` in `fanout.ts`. */
+/** Shared by all targets and never modified. See `merge` in `fanout.ts`. */
 const NO_IDS: number[] = []
 
-/** A subscription as the only one of its subscriber that matches. */
+/** Creates the target for a single matching subscription. */
 export function toTarget(
   subscriber: Subscriber,
   options: SubscriptionOptions,

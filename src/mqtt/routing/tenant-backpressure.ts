@@ -1,23 +1,32 @@
 import type { TenantId } from '../../base/ids.ts'
 
-/** What a tenant may have under way beside others: their messages wait behind that much, some ten milliseconds. */
+/** Backlog limit while other tenants are also writing. Their messages wait behind it for about 10 ms. */
 const SHARED_MAX = 1_024
-/** The same where it is alone on this node: a quarter of what a range takes, since other nodes have their tenants. */
+/**
+ * Backlog limit for the only writing tenant on this node: a quarter of a range's queue, because other nodes write to it
+ * too.
+ */
 const ALONE_MAX = 32_768
-/** It is alone when it has added so much, and nobody else anything: seconds of a flood. */
+/**
+ * A tenant counts as the only writer after adding this much with no other tenant in between, which takes a few seconds
+ * of flooding.
+ */
 const ALONE_AFTER = 262_144
 
 /**
- * What each tenant has on its way from this node into queues and retained messages. Ranges serve in the order of arrival, so
- * what one tenant has under way is what all others wait for. A size counts commands and KiB.
+ * Tracks each tenant's pending writes from this node to inboxes and the retained store. Ranges work in arrival order,
+ * so one tenant's backlog delays all others. A size is the number of commands plus the payload in KiB.
  */
 export class Backlog {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
-  /** What the last tenant has added since another one did. */
+  /** The amount that the last tenant has added since any other tenant wrote. */
   #run = ALONE_AFTER
 
-  /** True where the tenant has more than it may: who brought this is to wait for it before it brings more. */
+  /**
+   * Adds a write. Returns true if the tenant is over its limit, in which case the publisher must pause until the write
+   * finishes.
+   */
   add(tenant: TenantId, size: number): boolean {
     const isSame = this.#last === null || this.#last === tenant
     this.#run = isSame ? Math.min(ALONE_AFTER, this.#run + size) : 0
@@ -27,7 +36,7 @@ export class Backlog {
     return total > (this.#run < ALONE_AFTER ? SHARED_MAX : ALONE_MAX)
   }
 
-  /** It is stored, or given up. */
+  /** Removes a write that has finished or failed. */
   remove(tenant: TenantId, size: number): void {
     const left = this.#sizes.get(tenant)! - size
     if (left === 0) this.#sizes.delete(tenant)

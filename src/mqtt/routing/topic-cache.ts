@@ -1,9 +1,9 @@
 /**
- * From the bytes of a topic to its routes, without making a string.
+ * Maps the bytes of a topic to its routes without creating a string.
  *
- * Hot path: a string and a Map lookup cost 91 ns a message, hashing the bytes and comparing them 15
- * (bench/micro/codec.ts). Four topics share a set; the worst case is the slow path. Only topics that passed
- * {@link checkTopicName} are in here, so a hit needs no check.
+ * Hot path: a string and a Map lookup cost 91 ns per message, while hashing and comparing the bytes costs 15 ns
+ * (bench/micro/codec.ts). The cache is four-way set-associative, and a miss takes the slow path. It holds only topics
+ * that passed {@link checkTopicName}, so a hit needs no validation.
  */
 import { hashBytes } from '../../base/fnv.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -11,19 +11,19 @@ import type { TopicEntry } from '../../dist/index.ts'
 import type { ReservedTopics } from '../../events/index.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 
-/** Slots: a power of two. With topics of 256 bytes at most some 20 MB. */
+/** Number of slots, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
 const SLOTS = 1 << 15
 const WAYS = 4
 const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
-/** Longer topics are not kept here. */
+/** Longer topics are not cached. */
 const TOPIC_BYTES_MAX = 256
 
-/** A checked topic, with its bytes and its routes. */
+/** A validated topic, with its bytes and its routes. */
 export interface TopicSlot {
   tenant: TenantId
   bytes: Uint8Array
   entry: TopicEntry
-  /** No client may publish there. */
+  /** True if clients may not publish to this topic. */
   reserved: boolean
   /** Kept here so that a change of `rejectControlCharacters` also applies to cached topics and topic aliases. */
   hasControlCharacters: boolean
@@ -31,7 +31,7 @@ export interface TopicSlot {
 
 export class TopicCache {
   readonly #slots: (TopicSlot | undefined)[] = new Array(SLOTS)
-  /** Beside the slots, so that a miss touches one line of memory and no object. */
+  /** Stored apart from the slots, so that a miss touches one cache line and no object. */
   readonly #hashes = new Int32Array(SLOTS)
   readonly #reserved: Pick<ReservedTopics, 'has'>
   hits = 0
@@ -41,7 +41,7 @@ export class TopicCache {
     this.#reserved = reserved
   }
 
-  /** The slot of a topic whose entry is alive, or null. */
+  /** Returns the cached slot, or null if there is none or its routes have changed. */
   find(tenant: TenantId, buffer: Uint8Array, start: number, end: number): TopicSlot | null {
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK
@@ -57,7 +57,10 @@ export class TopicCache {
     return null
   }
 
-  /** Remembers the entry under a copy of the topic's bytes: in place of a dead one, else of any of its set. */
+  /**
+   * Caches an entry under a copy of the topic's bytes. Replaces a stale slot of the set if there is one, and otherwise
+   * an arbitrary one.
+   */
   keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
     const reserved = this.#reserved.has(tenant, entry.topic)
     const bytes = Uint8Array.from(buffer.subarray(start, end))

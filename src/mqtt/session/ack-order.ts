@@ -5,19 +5,20 @@ const NO_TYPES = new Uint8Array(0)
 const NO_IDS = new Uint16Array(0)
 const NO_REASONS = new Int16Array(0)
 
-/** Called with an ack whose turn has come. */
+/** Writes an acknowledgement once all earlier ones are written. */
 export type AckWriter = (type: number, packetId: number, reasonCode: number) => void
 
 /**
- * Acks in the order in which the publishes came [MQTT-4.6.0-2], although their commits end in any order.
+ * Sends acknowledgements in the order in which the publishes arrived [MQTT-4.6.0-2], although their commits finish in
+ * any order.
  *
- * An ack that is ready at once and has none before it passes by without being stored.
+ * An acknowledgement that is ready and has none before it is written without being stored.
  */
 export class AckOrder {
-  // Made when they are first needed: most connections never publish with QoS.
+  // Allocated lazily, because most connections never publish with QoS 1 or 2.
   #types = NO_TYPES
   #ids = NO_IDS
-  /** -1 = not ready yet. */
+  /** Reason codes; -1 means that the outcome is not known yet. */
   #reasons = NO_REASONS
   #first = 0
   #end = 0
@@ -36,13 +37,13 @@ export class AckOrder {
     return this.#end
   }
 
-  /** An ack that is ready already. */
+  /** Adds an acknowledgement whose outcome is already known. */
   ready(type: number, packetId: number, reasonCode: number): void {
     if (this.#first === this.#end) return this.#write(type, packetId, reasonCode)
     this.settle(this.open(type, packetId), reasonCode)
   }
 
-  /** Keeps a place for an ack; give the ticket to {@link settle}. */
+  /** Reserves a place for an acknowledgement. Returns the ticket to pass to {@link settle}. */
   open(type: number, packetId: number): number {
     if (this.#end - this.#first === this.#ids.length) this.#grow()
     const at = this.#end & (this.#ids.length - 1)
@@ -53,7 +54,7 @@ export class AckOrder {
   }
 
   settle(ticket: number, reasonCode: number): void {
-    assert(ticket >= this.#first && ticket < this.#end, 'An ack is settled once')
+    assert(ticket >= this.#first && ticket < this.#end, 'An acknowledgement is settled only once')
     this.#reasons[ticket & (this.#ids.length - 1)] = reasonCode
     while (this.#first < this.#end) {
       const at = this.#first & (this.#ids.length - 1)

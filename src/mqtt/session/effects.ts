@@ -4,25 +4,25 @@ import type { ExtendedAuthResult, Identity, SubscribeDecision, TenantSettings } 
 import type { Auth, Connect, Disconnect, Packet, Subscribe, Unsubscribe } from '../codec/index.ts'
 import type { Agreement } from './negotiate.ts'
 
-/** All that can happen to a session, apart from messages and their acks. */
+/** The inputs of the session state machine. Publishes and their acknowledgements bypass it. */
 export type Input =
   | { type: 'connect'; packet: Connect }
   | Authenticated
   | { type: 'attached'; attachment: Attachment }
-  /** The session could not be attached, or the balancer sends the client elsewhere. */
+  /** The session could not be attached, or the balancer redirects the client. */
   | ({ type: 'refused' } & Refusal)
-  /** `allowed` answers for each filter of the packet. */
+  /** `allowed` holds the authorization decision for each filter of the packet. */
   | { type: 'subscribe'; packet: Subscribe; allowed: readonly SubscribeDecision[] }
-  /** `packetId` 0: an operator asked for it. */
+  /** `packetId` is 0 if an operator subscribed on the client's behalf. */
   | { type: 'subscribed'; packetId: number; outcomes: readonly FilterOutcome[] }
   | { type: 'unsubscribe'; packet: Unsubscribe }
   | { type: 'unsubscribed'; packetId: number; existed: readonly boolean[] }
   | { type: 'auth'; packet: Auth }
   | { type: 'pingreq' }
   | { type: 'disconnect'; packet: Disconnect }
-  /** The broker ends the connection: protocol errors, takeover, shutdown, an operator. */
+  /** The broker closes the connection: protocol error, takeover, shutdown or administrative action. */
   | { type: 'end'; reasonCode: number; reason: string; serverReference?: string }
-  /** What was to be sent is larger than the client takes. */
+  /** A packet exceeded the client's maximum packet size. */
   | { type: 'unsendable'; packet: Packet['type'] }
   /** The transport is gone. `violation` is set if the broker closed it because the client broke a WebSocket or TLS rule. */
   | { type: 'closed'; violation?: string }
@@ -33,51 +33,56 @@ export interface Refusal {
   reasonCode: number
   reason: string
   serverReference?: string
-  /** True: by itself, though others with this reason code last. */
+  /**
+   * True if the cause is temporary although the reason code is normally permanent. MQTT 3.x clients then get no
+   * CONNACK.
+   */
   passes?: boolean
 }
 
 interface Authenticated {
   type: 'authenticated'
   result: ExtendedAuthResult
-  /** Those of the identity's tenant. */
+  /** The settings of the identity's tenant. */
   settings: TenantSettings | null
   assignedClientId: string
-  /** When the identity ends, on the clock of the session's inputs; left out = never. */
+  /** When the credentials expire, on the clock of the session's inputs. Absent if they never do. */
   untilMs?: number
 }
 
-/** What the host does, in this order. */
+/** An action for the driver. Effects must be performed in the order in which they are returned. */
 export type Effect =
   | { type: 'send'; packet: Packet }
   | { type: 'authenticate'; packet: Connect }
   | { type: 'authenticate-extended'; method: string; data: Uint8Array | null; reauthentication: boolean }
-  /** Take over older connections of the client id, then attach to the inbox where the plan needs one. */
+  /** Take over older connections with this client id, then attach to the stored session if one is needed. */
   | { type: 'attach'; agreement: Agreement; packet: Connect }
-  /** The session is open: resume, start timers, read on. */
+  /** The session is open: resume its subscriptions, start timers and continue reading. */
   | { type: 'open'; attachment: Attachment }
   | { type: 'subscribe'; packetId: number; filters: readonly FilterRequest[] }
   | { type: 'unsubscribe'; packetId: number; filters: readonly string[] }
   | { type: 'retained'; filter: string; options: SubscriptionOptions }
-  /** The identity changed by re-authentication: cached permissions are void. */
+  /** The identity changed by re-authentication, so cached permissions are invalid. */
   | { type: 'reauthenticated'; identity: Identity }
-  /** Flush and close the transport; then give the session up. */
+  /** Flush and close the transport, then detach the session. */
   | { type: 'close'; reasonCode: number; reason: string; initiator: Initiator; detach: Detach }
 
 /** What ended a connection: the client's DISCONNECT, the loss of the transport, or a decision of the broker. */
 export type Initiator = 'client' | 'network' | 'broker'
 
 export interface Attachment {
-  /** Null for a session without a trace in the inbox service. */
+  /** Null if the session is not stored in the inbox service. */
   owner: Owner | null
-  /** True: subscriptions and queue live in the inbox. False: they end with the connection. */
+  /**
+   * True if the subscriptions and the queue are stored in the inbox service. Otherwise they end with the connection.
+   */
   persistent: boolean
   sessionPresent: boolean
 }
 
-/** How the session is left when the connection ends. */
+/** How to detach the session when the connection closes. */
 export interface Detach {
-  /** Session expiry given by DISCONNECT; null = unchanged. */
+  /** The session expiry interval from DISCONNECT, or null to leave it unchanged. */
   expirySeconds: number | null
   discardWill: boolean
 }
@@ -86,11 +91,11 @@ export interface FilterRequest {
   filter: string
   options: SubscriptionOptions
   retainHandling: number
-  /** Set where the filter is refused already: the reason code for SUBACK. */
+  /** The SUBACK reason code if the filter is already refused, and 0 otherwise. */
   refusal: number
 }
 
-/** `refusal` 0 = done. `fresh` = there was no such subscription before. */
+/** The result for one filter. `refusal` is 0 on success. `fresh` is true if the subscription did not exist before. */
 export interface FilterOutcome {
   request: FilterRequest
   refusal: number

@@ -1,9 +1,9 @@
 import type { TenantSettings } from '../../plugin/index.ts'
 import { type Connack, type Connect, hasControlCharacters, type ProtocolVersion, REASON } from '../codec/index.ts'
 
-/** Bytes of a packet where the client set no limit: the most that MQTT can say. */
+/** The largest packet that MQTT can encode. It applies if the client sets no Maximum Packet Size. */
 const PACKET_BYTES_CEILING = 268_435_460
-/** Most client ids are short; longer ones are refused rather than kept in keys. */
+/** Longer client ids are refused, because client ids are part of storage keys. */
 const CLIENT_ID_BYTES_MAX = 1024
 
 /** What client and broker agreed on at CONNECT. */
@@ -12,17 +12,17 @@ export interface Agreement {
   /** See {@link Connect.bridge}. */
   bridge: boolean
   clientId: string
-  /** True where the broker made the client id up. */
+  /** True if the broker assigned the client id. */
   assigned: boolean
   cleanStart: boolean
-  /** Seconds; 0 ends with the connection; 0xFFFFFFFF never. */
+  /** Session expiry interval. 0 ends the session with the connection, and 0xFFFFFFFF means never. */
   expirySeconds: number
   /** Enforced keep-alive in seconds; 0 = none. */
   keepAliveSeconds: number
-  /** Unacknowledged QoS 1 and 2 publishes that the client may have under way. */
+  /** Maximum unacknowledged QoS 1 and 2 publishes that the client may send. */
   receiveMaximum: number
   clientReceiveMaximum: number
-  /** Largest packet from the client. */
+  /** Largest packet that the broker accepts from the client. */
   packetBytesMax: number
   clientPacketBytesMax: number
   topicAliasMax: number
@@ -36,14 +36,14 @@ export type Negotiation =
   | { result: 'agreed'; agreement: Agreement }
   | { result: 'refused'; reasonCode: number; reason: string }
 
-/** What the node brings to the agreement. */
+/** The node's inputs to the negotiation. */
 export interface NegotiatingHost {
-  /** Taken where the client sent none. */
+  /** Used if the client sent an empty client id. */
   assignedClientId: string
   packetBytesMax: number
 }
 
-/** Judges a CONNECT by the tenant's settings. */
+/** Checks a CONNECT against the tenant's settings and derives the connection's parameters. */
 export function negotiate(connect: Connect, settings: TenantSettings, host: NegotiatingHost): Negotiation {
   const failure = refusal(connect, settings) ?? controlCharacterRefusal(connect, settings)
   if (failure !== null) return { result: 'refused', ...failure }
@@ -77,7 +77,7 @@ function refusal(connect: Connect, settings: TenantSettings): { reasonCode: numb
     return { reasonCode: REASON.UNSUPPORTED_PROTOCOL_VERSION, reason: 'This protocol version is not enabled' }
   }
   if (connect.clientId === '' && (connect.version === 3 || (connect.version === 4 && !connect.cleanStart))) {
-    // [MQTT-3.1.3-8] of 3.1.1; 3.1 asks for 1 to 23 characters.
+    // [MQTT-3.1.3-8] of 3.1.1. MQTT 3.1 requires 1 to 23 characters.
     return { reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID, reason: 'A client id is needed to keep a session' }
   }
   if (Buffer.byteLength(connect.clientId) > CLIENT_ID_BYTES_MAX || connect.clientId.includes('\0')) {
@@ -116,13 +116,13 @@ function sessionExpiry(connect: Connect, settings: TenantSettings): number {
   return connect.cleanStart ? 0 : settings.sessionExpirySecondsMax
 }
 
-/** The life of a session that asks for `seconds`; 0 stays 0: it ends with its connection. */
+/** Clamps a requested session expiry interval to the tenant's limits. 0 is left unchanged. */
 export function allowedExpiry(seconds: number, settings: TenantSettings): number {
   if (seconds === 0) return 0
   return Math.min(Math.max(seconds, settings.sessionExpirySecondsMin), settings.sessionExpirySecondsMax)
 }
 
-/** Told to a client in CONNACK, which may rely on them as long as it is connected. */
+/** Settings that are announced in CONNACK, so they must not change while the client is connected. */
 const ANNOUNCED = [
   'maximumQos',
   'retainEnabled',
@@ -131,24 +131,30 @@ const ANNOUNCED = [
   'sharedSubscriptionEnabled',
 ] as const
 
-/** What holds for clients that connected under `before` once their tenant has the settings `now`. */
+/**
+ * Returns the settings for clients that connected under `before`: those of `now`, except for the values announced in
+ * CONNACK.
+ */
 export function renewedSettings(before: TenantSettings, now: TenantSettings): TenantSettings {
   if (ANNOUNCED.every((name) => before[name] === now[name])) return now
   return { ...now, ...Object.fromEntries(ANNOUNCED.map((name) => [name, before[name]])) }
 }
 
 function keepAlive(connect: Connect, settings: TenantSettings): number {
-  const asked = connect.keepAliveSeconds
-  if (connect.version < 5) return asked
+  const requested = connect.keepAliveSeconds
+  if (connect.version < 5) return requested
   if (settings.serverKeepAliveSeconds > 0) return settings.serverKeepAliveSeconds
-  if (asked !== 0 && asked < settings.keepAliveSecondsMin) return settings.keepAliveSecondsMin
-  if (settings.keepAliveSecondsMax > 0 && (asked === 0 || asked > settings.keepAliveSecondsMax)) {
+  if (requested !== 0 && requested < settings.keepAliveSecondsMin) return settings.keepAliveSecondsMin
+  if (settings.keepAliveSecondsMax > 0 && (requested === 0 || requested > settings.keepAliveSecondsMax)) {
     return settings.keepAliveSecondsMax
   }
-  return asked
+  return requested
 }
 
-/** The CONNACK of an accepted CONNECT: for version 5 every value that differs from what the client may assume. */
+/**
+ * Builds the CONNACK for an accepted CONNECT. For MQTT 5 it includes every property that differs from the protocol
+ * default.
+ */
 export function connack(
   connect: Connect,
   agreement: Agreement,
@@ -186,7 +192,7 @@ export function connack(
   return packet
 }
 
-/** Milliseconds without a packet after which the client counts as gone: one and a half times [MQTT-3.1.2-22]. */
+/** Time without a packet after which the client is disconnected: 1.5 times the keep alive [MQTT-3.1.2-22]. */
 export function keepAliveTimeoutMs(keepAliveSeconds: number): number {
   return keepAliveSeconds === 0 ? Number.POSITIVE_INFINITY : keepAliveSeconds * 1500
 }

@@ -1,10 +1,11 @@
 /**
- * Messages towards one client: packet ids, the client's receive maximum, topic aliases, what waits for room.
+ * Sends messages to one client. Manages packet ids, the client's Receive Maximum, topic aliases and the messages that
+ * wait for flow control.
  *
- * Hot path: QoS 1 and 2 to transient subscribers copy the shared template and patch the packet id; nothing is kept of
- * the message once it is sent, because a transient session ends with its connection and never sends again
- * (bench: `pairs --qos 1`). What a shared group sent at QoS 1 is kept, for its other members. Entries of an inbox come
- * with their packet id and stay there until they are acknowledged.
+ * Hot path: for a clean session, QoS 1 and 2 copy a shared packet template and patch the packet id. The message is not
+ * kept after sending, because a clean session never retransmits (bench: `pairs --qos 1`). The exception is a shared
+ * group's QoS 1 message, which is kept for redelivery to other members. Inbox entries bring their own packet id and
+ * stay in the inbox until they are acknowledged.
  *
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
@@ -19,13 +20,13 @@ import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, R
 import { keptBytes, Share, type Unfinished } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
 
-/** Where packets are written: an output, or an array in a test. */
+/** Where packets are written: a connection's write buffer, or an array in a test. */
 export interface PacketTarget {
   readonly buffer: Buffer | null
   reserve(size: number): number
-  /** True where `size` more bytes would be over `max`, and the client has not taken what went before. */
+  /** True if `size` more bytes would exceed `max` and the client has not read the earlier output. */
   isFull(size: number, max: number): boolean
-  /** Called when bytes left: set while something waits for that. */
+  /** Called when buffer space becomes free. Set only while something waits for it. */
   onRoom: (() => void) | null
 }
 
@@ -34,7 +35,7 @@ export type DropReason = 'slow-consumer' | 'too-large' | 'queue-full' | 'expired
 export interface SentPacket {
   topic: string
   qos: number
-  /** 0 with QoS 0. */
+  /** 0 for QoS 0. */
   packetId: number
   bytes: number
   retained: boolean
@@ -46,32 +47,35 @@ export interface OutboundOptions {
   clientReceiveMaximum: number
   clientPacketBytesMax: number
   clientTopicAliasMax: number
-  /** True where the session's queue is in the inbox service: then ids below 32,768 are the queue's. */
+  /** True if the session's queue is in the inbox service. Packet ids below 32,768 are then reserved for that queue. */
   persistent: boolean
   /** True if the session existed before this connection. */
   resumed?: boolean
-  /** Bytes that may wait in the output before QoS 0 is dropped and QoS 1 and 2 wait. */
+  /** Maximum buffered output. Above it, QoS 0 is dropped and QoS 1 and 2 are queued. */
   waitingBytesMax: number
-  /** Of what waits so, where the session has no inbox. */
+  /** Maximum bytes of QoS 1 and 2 messages queued in memory for a clean session. */
   queueBytesMax: number
   target: PacketTarget
-  /** Of the client's tenant. */
+  /** The counters of the client's tenant. */
   traffic: Traffic
-  /** Milliseconds since 1970, for message expiry; asked when a message leaves a queue. */
+  /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
-  /** Left out: nobody ever wants to hear of each message. */
+  /** Says whether per-message events have a listener. If absent, `sent` is never called. */
   watch?: { readonly messages: boolean }
-  /** Called for each message that was written, while somebody does. */
+  /** Called for each written message while per-message events have a listener. */
   sent?: (packet: SentPacket) => void
 }
 
-/** First packet id that no queue uses in a persistent session: see `FeedEntry.packetId`. */
+/** In a persistent session, the first packet id that the session's own queue does not use. See `FeedEntry.packetId`. */
 const OTHER_IDS = 32_768
 
-/** What an alias adds to a packet: 3 bytes, and one each where the property and the remaining length get longer. */
+/**
+ * The most that a topic alias adds to a packet: 3 bytes, plus one each if the property length and remaining length
+ * grow.
+ */
 const ALIAS_BYTES_MAX = 5
-/** Shorter topics are not longer than their alias: a packet with one is never larger than without. */
+/** Shorter topics get no alias, so that an aliased packet is never larger than the original. */
 const ALIASED_CHARACTERS_MIN = 5
 
 interface Queued {
@@ -87,9 +91,9 @@ interface Outstanding {
   feed: Feed
   sequence: number
   state: number
-  /** The id was taken here, and is stored nowhere. */
+  /** True if the packet id was allocated by this connection and is not stored. */
   taken: boolean
-  /** Its PUBREC has come, and is not stored yet. */
+  /** True while the PUBREC has arrived and is still being persisted. */
   received: boolean
 }
 
@@ -106,29 +110,29 @@ export class Outbound {
   readonly #options: OutboundOptions
   readonly #ids: PacketIds
   readonly #aliases: OutboundAliases | null
-  /** Entries of inboxes by packet id. */
+  /** In-flight inbox entries, by packet id. */
   #entries: Map<number, Outstanding>
-  /** What waits for the client's receive maximum or for room in the output, in order. */
+  /** Messages that wait for the client's Receive Maximum or for buffer space, in order. */
   readonly #queue = new Fifo<Queued>()
   #queueBytes = 0
-  /** Made with the first message of a group. */
-  #share: Share | null = null
-  /** The packet id that was taken last. */
+  /** Unacknowledged shared-subscription messages. Created on the first one. */
+  #sharedInFlight: Share | null = null
+  /** The packet id that was allocated last. */
   #lastId = 0
   readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry }>()
-  /** Packets of QoS 1 and 2 that are not acknowledged to the end, and those that are. */
+  /** Counts of QoS 1 and 2 messages: those in flight, and those fully acknowledged. */
   inFlight = 0
   acknowledged = 0
-  /** Highest sequence of the session's own queue that was written; 0 = none. */
+  /** Highest sequence number sent from the session's own queue, or 0 if none. */
   sentUpTo = 0
-  /** Called when room came back after {@link sendMessage} refused. */
+  /** Called when sending is possible again after {@link sendMessage} returned false. */
   onRoom: (() => void) | null = null
   #resuming = false
   /** PUBRELs sent in answer to a repeated or unknown PUBREC. Each may bring a PUBCOMP after its packet id was reused. */
   #extraPubrels = 0
   /** The session was resumed and the client has not acknowledged anything on this connection yet. */
   #mayAckEarlierConnection: boolean
-  /** The message whose acknowledgement is timed, and since when; 0 = none. */
+  /** The packet id whose acknowledgement latency is being sampled (0 if none), and when it was sent. */
   #timedId = 0
   #timedSinceMs = 0
   readonly #resume = () => this.resume()
@@ -142,7 +146,10 @@ export class Outbound {
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
 
-  /** Packet ids for a group's entries: committed by the group before they are sent, free again when it is rid of them. */
+  /**
+   * The packet id allocator for shared group feeds. A group commits an id before sending and frees it once the entry is
+   * removed.
+   */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
       take: () => this.#ids.take(RESERVED),
@@ -150,23 +157,23 @@ export class Outbound {
     }
   }
 
-  /** Bytes of messages that wait for room, or for an acknowledgement with which another client need not get them. */
+  /** Bytes of the messages that are queued here or kept for redelivery to other group members. */
   get queuedBytes(): number {
-    return this.#queueBytes + (this.#share?.bytes ?? 0)
+    return this.#queueBytes + (this.#sharedInFlight?.bytes ?? 0)
   }
 
-  /** Messages that wait for room. */
+  /** Number of messages that wait for flow control. */
   get queuedMessages(): number {
     return this.#queue.length + this.#held.length
   }
 
-  /** Messages of QoS 1 and 2 that may leave now. */
+  /** Number of QoS 1 and 2 messages that may be sent now. */
   get room(): number {
-    if (this.#queue.length > 0 || this.#hasFullShare) return 0
+    if (this.#queue.length > 0 || this.#isSharedInFlightFull) return 0
     return this.#options.clientReceiveMaximum - this.inFlight
   }
 
-  /** Sends a publication of QoS `publication.qos`, lowered to the subscription's. */
+  /** Sends or queues a message, at the lower of the publish QoS and the subscription QoS. */
   deliver(publication: Publication, target: LocalTarget): void {
     const qos = publication.qos < target.qos ? publication.qos : target.qos
     const retain = publication.retain && target.retainAsPublished
@@ -185,9 +192,12 @@ export class Outbound {
     if (group !== null) this.#keep(group, publication.message())
   }
 
-  /** What this client had of these groups, and did not finish, in order. Null: of all, for it gets nothing more. */
+  /**
+   * Removes and returns, in order, the unacknowledged and queued messages of the groups that `of` selects. Null selects
+   * all groups and empties the whole queue, for a closed connection.
+   */
   unfinished(of: ((group: GroupKey) => boolean) | null = null): Unfinished[] {
-    const unfinished = this.#share?.take(of) ?? []
+    const unfinished = this.#sharedInFlight?.take(of) ?? []
     for (let left = this.#queue.length; left > 0; left--) {
       const next = this.#queue.shift()!
       const { group, message, bytes } = next
@@ -200,7 +210,7 @@ export class Outbound {
     return unfinished
   }
 
-  /** Entries pushed by an inbox; those without room wait here, which their feed's credit bounds. */
+  /** Sends entries from an inbox feed. Those that flow control holds back wait here, bounded by the feed's credit. */
   deliverEntries(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
     for (const entry of entries) {
@@ -209,9 +219,9 @@ export class Outbound {
     }
   }
 
-  /** Ids became free, or the output has room again: what waited leaves, in order. */
+  /** Sends waiting messages in order. Called when packet ids or buffer space become free. */
   resume(): void {
-    if (this.#resuming) return // what is sent now may end at once, and calls again
+    if (this.#resuming) return // sending can complete an entry synchronously, which calls this again
     this.#resuming = true
     for (let next = this.#held.peek(); next !== undefined; next = this.#held.peek()) {
       if (this.#mustWait(next.entry)) break
@@ -220,7 +230,7 @@ export class Outbound {
     }
     const max = this.#options.clientReceiveMaximum
     for (let next = this.#queue.peek(); next !== undefined && this.inFlight < max; next = this.#queue.peek()) {
-      if (this.#isFull(next.message.payload.length) || this.#hasFullShare) break
+      if (this.#isFull(next.message.payload.length) || this.#isSharedInFlightFull) break
       this.#queue.shift()
       this.#sendQueued(next)
     }
@@ -229,7 +239,10 @@ export class Outbound {
     if (this.onRoom !== null && this.room > 0) this.onRoom()
   }
 
-  /** A message for this client alone, such as a retained one. False where it must wait for room: QoS > 0 only. */
+  /**
+   * Sends a message meant only for this client, such as a retained one. Returns false if a QoS 1 or 2 message must wait
+   * for flow control.
+   */
   sendMessage(message: Message, qos: number, retain: boolean, subscriptionIds: readonly number[]): boolean {
     if (qos > 0 && this.room <= 0) return false
     const expiry = remainingExpirySeconds(message, this.#options.nowMs())
@@ -264,7 +277,7 @@ export class Outbound {
     return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
   }
 
-  /** PUBACK. False for an id that waits for none. */
+  /** Handles a PUBACK. Returns false if the packet id does not await one. */
   onPuback(id: number): boolean {
     if (id === this.#timedId) this.#timed()
     const entry = this.#entries.get(id)
@@ -278,7 +291,10 @@ export class Outbound {
     return true
   }
 
-  /** PUBREC. Answers PUBREL; for an inbox's entry once its marker is committed. False for an unknown id. */
+  /**
+   * Handles a PUBREC and sends PUBREL, for an inbox entry only after the PUBREC is committed. Returns false for an
+   * unknown packet id.
+   */
   onPubrec(id: number, failed: boolean): boolean {
     if (id === this.#timedId) this.#timed()
     const entry = this.#entries.get(id)
@@ -296,7 +312,7 @@ export class Outbound {
     return true
   }
 
-  /** PUBCOMP. False for an id that waits for none. */
+  /** Handles a PUBCOMP. Returns false if the packet id does not await one. */
   onPubcomp(id: number): boolean {
     const entry = this.#entries.get(id)
     if (entry !== undefined) {
@@ -311,7 +327,7 @@ export class Outbound {
 
   #free(id: number): void {
     this.#ids.free(id)
-    this.#share?.done(id)
+    this.#sharedInFlight?.done(id)
     this.inFlight--
     this.acknowledged++
     this.resume()
@@ -331,7 +347,8 @@ export class Outbound {
     entry.received = true
     entry.feed.received(entry.sequence, id, (error) => {
       entry.received = false
-      // Without its marker PUBREL must not leave: the client sends PUBREC again after its resume.
+      // PUBREL must not be sent unless the PUBREC is committed. After a failure, the exchange is repeated when the
+      // session resumes.
       if (error !== null || this.#entries.get(id) !== entry) return
       entry.state = AWAITS_PUBCOMP
       this.#sendPubrel(id)
@@ -344,7 +361,7 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // An id that a group has stored may be owed again after a crash: free only when its feed says so.
+    // A packet id stored by a group may be retransmitted after a crash, so it stays reserved until the feed frees it.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()
@@ -356,13 +373,15 @@ export class Outbound {
 
   #mustWait(entry: FeedEntry): boolean {
     if (this.inFlight >= this.#options.clientReceiveMaximum) return true
-    // An id that an earlier connection chose may be in use by what this one sent before it heard of that.
+    // A packet id chosen by an earlier connection may collide with one that this connection allocated before it knew of
+    // it.
     if (entry.packetId === 0 ? this.#ids.full : this.#entries.has(entry.packetId)) return true
     return entry.message !== null && this.#isFull(entry.message.payload.length)
   }
 
   #hold(feed: Feed, entry: FeedEntry): void {
-    // The client may have it by this id from an earlier connection: no other message gets that.
+    // The client may have received this entry under this id on an earlier connection, so no other message may use the
+    // id.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
     this.#held.push({ feed, entry })
     this.#options.target.onRoom = this.#resume
@@ -403,7 +422,7 @@ export class Outbound {
     if (entry.dup) this.#options.traffic.resent++
   }
 
-  /** It came from a queue or was retained. */
+  /** Counts a sent message that came from a queue or the retained store. */
   #noteStored(bytes: number): void {
     if (bytes === 0) return
     this.#options.traffic.sentStored++
@@ -437,7 +456,10 @@ export class Outbound {
     }
   }
 
-  /** Encodes a packet that no other client shares. `id` 0 = take one. Its bytes; 0 where it is too large for the client. */
+  /**
+   * Encodes and sends a packet specific to this client. An `id` of 0 allocates a packet id. Returns the packet size, or
+   * 0 if it was too large and was dropped.
+   */
   #sendIndividual(
     publication: Publication,
     qos: number,
@@ -503,15 +525,15 @@ export class Outbound {
     return this.#options.target.isFull(bytes, this.#options.waitingBytesMax)
   }
 
-  get #hasFullShare(): boolean {
-    return this.#share !== null && this.#share.bytes >= this.#options.waitingBytesMax
+  get #isSharedInFlightFull(): boolean {
+    return this.#sharedInFlight !== null && this.#sharedInFlight.bytes >= this.#options.waitingBytesMax
   }
 
-  /** Nothing where it was too large for the client. */
+  /** Keeps the group message just sent, for redelivery. Does nothing if it was dropped as too large. */
   #keep(group: GroupKey, message: Message): void {
     if (this.#lastId === 0) return
-    this.#share ??= new Share()
-    this.#share.add(this.#lastId, group, message)
+    this.#sharedInFlight ??= new Share()
+    this.#sharedInFlight.add(this.#lastId, group, message)
   }
 
   #enqueue(message: Message, qos: number, retain: boolean, { subscriptionIds, group }: LocalTarget): void {

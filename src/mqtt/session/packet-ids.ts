@@ -1,10 +1,10 @@
 import { assert } from '../../base/assert.ts'
 
-/** States of a packet id that the broker gave out; 0 = free. */
+/** States of a packet id that the broker allocated. 0 means free. */
 export const AWAITS_PUBACK = 1
 export const AWAITS_PUBREC = 2
 export const AWAITS_PUBCOMP = 3
-/** Acknowledged to the end by the client, and not yet where the id is stored. */
+/** Fully acknowledged by the client, but still stored in a shared group's queue. */
 export const AWAITS_TRIM = 4
 /** Set aside for an inbox entry. The entry itself has the state of the exchange, once it is sent. */
 export const RESERVED = 5
@@ -13,30 +13,30 @@ const FIRST_SIZE = 32
 const NO_STATES = new Uint8Array(0)
 
 /**
- * The packet ids of outgoing messages and what each waits for. A byte an id, grown as the window fills, so that an idle
- * connection costs next to nothing.
+ * Allocates packet ids for outgoing messages and tracks their states. It uses one byte per id and grows on demand, so
+ * an idle connection costs almost nothing.
  */
 export class PacketIds {
   readonly #first: number
   readonly #sizeMax: number
   #states = NO_STATES
   #next = 0
-  /** Ids that are not free. */
+  /** Number of ids in use. */
   used = 0
 
-  /** Ids from `first` to `last`, 1 to 65,535. */
+  /** Allocates ids from `first` to `last` inclusive, within 1 to 65,535. */
   constructor(first: number, last: number) {
     assert(first >= 1 && last <= 65_535 && last - first >= FIRST_SIZE, 'Packet ids are 1 to 65,535')
     this.#first = first
     this.#sizeMax = last - first + 1
   }
 
-  /** True where every id is taken. */
+  /** True if every id is in use. */
   get full(): boolean {
     return this.used === this.#sizeMax
   }
 
-  /** A free id, now in `state`; 0 where every id is taken. [MQTT-2.2.1-4] */
+  /** Allocates a free id and puts it in `state`. Returns 0 if every id is in use. [MQTT-2.2.1-4] */
   take(state: number): number {
     if (this.used * 2 >= this.#states.length && !this.#grow() && this.used === this.#states.length) return 0
     const states = this.#states
@@ -48,7 +48,7 @@ export class PacketIds {
     return at + this.#first
   }
 
-  /** Takes a certain id, one that a session brought along; nothing where it is taken already. */
+  /** Allocates a specific id that a resumed session already uses. Does nothing if the id is in use. */
   reserve(id: number, state: number): void {
     while (id - this.#first >= this.#states.length) assert(this.#grow(), 'A packet id is within its range')
     if (this.#states[id - this.#first] !== 0) return

@@ -15,33 +15,35 @@ import { boundedReason, connackReason, disconnectReason, isSendable, isSendableD
 import { subackReason } from './refusals.ts'
 import { getsRetained, judgeSubscribe } from './subscriptions.ts'
 
-/** What the node grants every session; its tenant may grant less. */
+/** Node-wide session limits. A tenant's settings may be stricter. */
 export interface SessionLimits {
   connectTimeoutMs: number
-  /** Largest packet from the client. */
+  /** Largest packet that the broker accepts from the client. */
   packetBytesMax: number
 }
 
 export type SessionState = 'new' | 'authenticating' | 'attaching' | 'open' | 'closed'
 
 /**
- * The life of one connection's session, as a pure state machine: CONNECT, authentication, attachment, subscriptions,
- * keep-alive, the end. It reads no clock and does no I/O: the host gives inputs with the time and performs the effects
- * in their order. Messages and their acks do not pass here but through the windows beside this file.
+ * The lifecycle of one connection's session as a pure state machine: CONNECT, authentication, attachment,
+ * subscriptions, keep-alive and close. It reads no clock and does no I/O: the driver passes inputs with the time and
+ * performs the effects in order. Publishes and their acknowledgements bypass it.
  *
  * Source: MQTT 5.0 chapters 3 and 4; MQTT 3.1.1 where the two differ.
  */
 export class Session {
   state: SessionState = 'new'
-  /** Set from the moment of acceptance on. */
+  /** Set once the client is authenticated and its CONNECT is negotiated. */
   agreement: Agreement | null = null
   identity: Identity | null = null
   settings: TenantSettings | null = null
-  /** When the last packet came; the host keeps it up to date. Ms of the host's monotonic clock. */
+  /** Monotonic time of the last input from the client. The driver keeps it up to date. */
   heardAtMs: number
-  /** When {@link identity} ends: a client that did not authenticate again by then is closed. */
+  /**
+   * When the credentials of {@link identity} expire. A client that has not re-authenticated by then is disconnected.
+   */
   identityUntilMs = Number.POSITIVE_INFINITY
-  /** The CONNECT, from its arrival on. */
+  /** The CONNECT packet, once it has arrived. */
   connect: Connect | null = null
   #authenticationData: Uint8Array | null = null
   #effects: Effect[] = []
@@ -57,7 +59,7 @@ export class Session {
     this.#packetBytesMax = limits.packetBytesMax
   }
 
-  /** Applies one input; returns what the host must do now. */
+  /** Applies one input and returns the effects that the driver must perform. */
   step(input: Input, nowMs: number): Effect[] {
     if (this.state !== 'closed') this.#apply(input, nowMs)
     const effects = this.#effects
@@ -65,16 +67,16 @@ export class Session {
     return effects
   }
 
-  /** When the next tick is due, on the clock of `nowMs`; Infinity = never. */
+  /** When the next tick is due, on the clock of `nowMs`. Infinity means never. */
   get deadlineMs(): number {
     if (this.state === 'closed') return Number.POSITIVE_INFINITY
-    // What it waits for then is ours.
+    // While attaching, the delay is the broker's, so the client is not timed out.
     if (this.state === 'attaching') return Number.POSITIVE_INFINITY
     if (this.state !== 'open') return this.#connectDeadlineMs
-    return Math.min(this.#silenceEndsMs, this.identityUntilMs)
+    return Math.min(this.#keepAliveDeadlineMs, this.identityUntilMs)
   }
 
-  get #silenceEndsMs(): number {
+  get #keepAliveDeadlineMs(): number {
     return this.heardAtMs + keepAliveTimeoutMs(this.agreement!.keepAliveSeconds)
   }
 
@@ -114,7 +116,7 @@ export class Session {
     }
   }
 
-  /** What an open session may be asked for. */
+  /** Handles SUBSCRIBE, UNSUBSCRIBE and PINGREQ in an open session. */
   #onRequest(input: Extract<Input, { type: 'subscribe' | 'unsubscribe' | 'pingreq' }>): void {
     if (input.type === 'pingreq') return this.#emit({ type: 'send', packet: { type: 'pingresp' } })
     const { packetId } = input.packet
@@ -125,13 +127,15 @@ export class Session {
     this.#emit({ type: 'subscribe', packetId, filters })
   }
 
-  /** CONNACK comes first [MQTT-3.2.0-1]; while authentication goes on, the client has nothing to say but AUTH. */
+  /**
+   * Rejects a packet that arrives before CONNACK [MQTT-3.2.0-1]. During authentication the client may send only AUTH.
+   */
   #unexpected(type: string): void {
-    this.#end(REASON.PROTOCOL_ERROR, `An unexpected ${type.toUpperCase()}`)
+    this.#end(REASON.PROTOCOL_ERROR, `Unexpected ${type.toUpperCase()} packet`)
   }
 
   #onConnect(packet: Connect): void {
-    if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'A second CONNECT') // [MQTT-3.1.0-2]
+    if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice') // [MQTT-3.1.0-2]
     this.state = 'authenticating'
     this.connect = packet
     const method = packet.properties.authenticationMethod
@@ -143,7 +147,7 @@ export class Session {
   #onAuthenticated(input: Extract<Input, { type: 'authenticated' }>): void {
     const result = input.result
     if (result.result !== 'refused' && !isSendableData(result.data)) {
-      return this.#end(REASON.IMPLEMENTATION_SPECIFIC_ERROR, 'The authentication data is longer than a packet can hold')
+      return this.#end(REASON.IMPLEMENTATION_SPECIFIC_ERROR, 'The authentication data exceeds 65,535 bytes')
     }
     if (this.#reauthenticating) return this.#onReauthenticated(input)
     if (this.state !== 'authenticating') return
@@ -174,13 +178,13 @@ export class Session {
     })
     this.#emit({ type: 'send', packet })
     this.#emit({ type: 'open', attachment })
-    this.connect = keptOf(this.connect!)
+    this.connect = stripConnect(this.connect!)
     this.#authenticationData = null
   }
 
   #onSubscribed(packetId: number, outcomes: readonly FilterOutcome[]): void {
     if (this.state !== 'open') return
-    // An operator's has no packet, and no answer.
+    // A subscription made by an operator has no packet id and gets no SUBACK.
     if (packetId > 0) {
       const reasonCodes: number[] = []
       for (const { request, refusal } of outcomes) {
@@ -207,7 +211,7 @@ export class Session {
     const method = this.connect?.properties.authenticationMethod
     // [MQTT-4.12.0-6], [MQTT-4.12.1-1]
     if (method === undefined || packet.properties.authenticationMethod !== method) {
-      return this.#end(REASON.PROTOCOL_ERROR, 'AUTH with another authentication method than CONNECT')
+      return this.#end(REASON.PROTOCOL_ERROR, 'The authentication method in AUTH differs from that in CONNECT')
     }
     const data = packet.properties.authenticationData ?? null
     if (this.state === 'open' && packet.reasonCode === REASON.REAUTHENTICATE && !this.#reauthenticating) {
@@ -216,7 +220,7 @@ export class Session {
       packet.reasonCode !== REASON.CONTINUE_AUTHENTICATION ||
       (this.state === 'open') !== this.#reauthenticating
     ) {
-      return this.#end(REASON.PROTOCOL_ERROR, 'An AUTH that nothing asked for')
+      return this.#end(REASON.PROTOCOL_ERROR, 'Unexpected AUTH packet')
     }
     this.#emit({ type: 'authenticate-extended', method, data, reauthentication: this.#reauthenticating })
   }
@@ -245,16 +249,16 @@ export class Session {
     const expiry = packet.properties.sessionExpiryInterval
     if (expiry !== undefined && this.state === 'open') {
       if ((this.connect!.properties.sessionExpiryInterval ?? 0) === 0 && expiry !== 0) {
-        return this.#end(REASON.PROTOCOL_ERROR, 'DISCONNECT may not give a session expiry to a session without one')
+        return this.#end(REASON.PROTOCOL_ERROR, 'DISCONNECT cannot set a session expiry if it was 0 in CONNECT')
       }
-      // Where the tenant keeps no sessions, one that was asked for ends with its connection all the same.
+      // If the tenant's settings forced the expiry to 0, DISCONNECT cannot raise it.
       this.#expirySeconds = this.agreement!.expirySeconds === 0 ? 0 : allowedExpiry(expiry, this.settings!)
     }
     this.#discardWill = packet.reasonCode === REASON.SUCCESS // [MQTT-3.14.4-3]
     this.#close(packet.reasonCode, 'The client disconnected', 'client')
   }
 
-  /** The client waits for it: better no connection than silence. */
+  /** Closes the connection, because the client would wait forever for a packet that is too large for it. */
   #onUnsendable(type: Packet['type']): void {
     const reason = `The ${type.toUpperCase()} is larger than the client's maximum packet size`
     // Before a CONNACK nothing else may be sent [MQTT-3.2.0-1].
@@ -266,14 +270,17 @@ export class Session {
     if (nowMs < this.deadlineMs) return
     if (this.state === 'open') {
       const over = nowMs >= this.identityUntilMs
-      if (over) return this.#end(REASON.MAXIMUM_CONNECT_TIME, 'The time that the client was authorized for is over')
+      if (over) return this.#end(REASON.MAXIMUM_CONNECT_TIME, "The client's credentials have expired")
       const { keepAliveSeconds } = this.agreement!
       return this.#end(REASON.KEEP_ALIVE_TIMEOUT, `No packet within 1.5 times the keep alive of ${keepAliveSeconds} s`)
     }
-    this.#close(REASON.KEEP_ALIVE_TIMEOUT, 'No CONNECT was completed in time')
+    this.#close(REASON.KEEP_ALIVE_TIMEOUT, 'Timed out waiting for CONNECT or authentication')
   }
 
-  /** Before CONNACK: a CONNACK with the reason; after it: a DISCONNECT (version 5). Then the close. */
+  /**
+   * Closes the connection with a reason: in a CONNACK if none was sent yet, and otherwise in a DISCONNECT (MQTT 5
+   * only).
+   */
   #end(reasonCode: number, reason: string, serverReference?: string): void {
     if (this.state === 'new') return this.#close(reasonCode, reason)
     if (this.state !== 'open') {
@@ -308,8 +315,11 @@ export class Session {
   }
 }
 
-/** What an open session still asks of its CONNECT. What it held beside that, a megabyte perhaps, is nowhere counted. */
-function keptOf(connect: Connect): Connect {
+/**
+ * Strips a CONNECT down to what an open session needs. The rest can be a megabyte and is not counted against any memory
+ * limit.
+ */
+function stripConnect(connect: Connect): Connect {
   const { userProperties: _, authenticationData: __, ...properties } = connect.properties
   return { ...connect, username: null, password: null, will: null, properties }
 }

@@ -2,21 +2,21 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Message } from '../../base/message.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 
-/** A message of a shared group that its member did not finish. */
+/** A shared-subscription message that its member did not acknowledge. */
 export interface Unfinished {
   group: GroupKey
   message: Message
-  /** No member has seen it: it was on its way to a node whose last one left. */
+  /** True if no member has seen the message, because it was sent to a node whose last member had left. */
   astray?: boolean
 }
 
-/** Whether it is to be given to another member again, where that failed: no member has it, or may have it twice. */
+/** Whether a failed redelivery may be retried: either it certainly had no effect, or QoS 1 allows a duplicate. */
 export function mayRepeat(error: Error, qos: number): boolean {
   const retry = error instanceof BrokerError ? ERRORS[error.code].retry : 'never'
   return retry === 'always' || (retry === 'idempotent' && qos === 1)
 }
 
-/** What a message costs while it is kept, beside its bytes. */
+/** Estimated memory overhead of a kept message, in addition to its topic, payload and properties. */
 const MESSAGE_BYTES = 200
 
 export function keptBytes({ payload, topic, properties }: Message): number {
@@ -24,8 +24,9 @@ export function keptBytes({ payload, topic, properties }: Message): number {
 }
 
 /**
- * What a member without a session was sent by its groups at QoS 1 and has not acknowledged, by packet id: another member
- * gets it where this one leaves. What was begun at QoS 2 goes to nobody else [MQTT-4.8.2-5], and is not kept.
+ * A clean session's unacknowledged QoS 1 shared-subscription messages, by packet id. They go to another member if this
+ * one leaves. QoS 2 messages are not kept, because they must not go to another member once delivery has begun
+ * [MQTT-4.8.2-5].
  */
 export class Share {
   bytes = 0
@@ -43,7 +44,7 @@ export class Share {
     this.bytes -= keptBytes(unfinished.message)
   }
 
-  /** In the order in which they were sent; null: of all groups. */
+  /** Removes and returns the messages of the selected groups, in the order sent. Null selects all groups. */
   take(of: ((group: GroupKey) => boolean) | null): Unfinished[] {
     const taken = [...this.#sent].filter(([, { group }]) => of === null || of(group))
     for (const [packetId] of taken) this.done(packetId)

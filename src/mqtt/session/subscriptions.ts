@@ -13,9 +13,9 @@ import type { Agreement } from './negotiate.ts'
 import { isTemporaryReason } from './refusals.ts'
 
 /**
- * Judges each filter of a SUBSCRIBE by the tenant's settings and by what the client may do. A bridge gets nothing back that
- * came from it, and RETAIN as it was published: so messages do not go round in circles.
- * @param allowed the authorization's answer for each filter
+ * Checks each filter of a SUBSCRIBE against the tenant's settings and the authorization result. A bridge gets No Local
+ * and Retain As Published, which prevents message loops.
+ * @param allowed the authorization decision for each filter
  */
 export function judgeSubscribe(
   packet: Subscribe,
@@ -33,31 +33,31 @@ export function judgeSubscribe(
       subscriptionId: identifier,
     },
     retainHandling: version === 5 ? subscription.retainHandling : 0,
-    refusal: judge(subscription, i, identifier, allowed[i] ?? false, settings),
+    refusal: refusalFor(subscription, i, identifier, allowed[i] ?? false, settings),
   }))
 }
 
-/** Whether what is retained is sent to a subscription that was just made; `fresh`: there was none with that filter. */
+/** Whether a new subscription gets retained messages. `fresh` is true if the filter was not subscribed before. */
 export function getsRetained({ filter, retainHandling }: FilterRequest, fresh: boolean): boolean {
   if (isShared(filter)) return false // MQTT 5.0 4.8.2
   return retainHandling === 0 || (retainHandling === 1 && fresh) // [MQTT-3.3.1-9], [-10], [-11]
 }
 
-/** One subscription that an operator makes in a client's place. */
+/** A subscription that an operator makes on a client's behalf. */
 export interface SubscribeWish extends Subscription {
-  /** 0 = none. */
+  /** 0 means no subscription identifier. */
   subscriptionId: number
 }
 
-/** As {@link judgeSubscribe}, whatever version the client speaks. */
-export function judgeWish(wish: SubscribeWish, allowed: SubscribeDecision, settings: TenantSettings): FilterRequest {
-  const { subscriptionId, ...subscription } = wish
+/** Checks an operator's subscription like {@link judgeSubscribe}, with MQTT 5 options whatever the client's version. */
+export function judgeWish(request: SubscribeWish, allowed: SubscribeDecision, settings: TenantSettings): FilterRequest {
+  const { subscriptionId, ...subscription } = request
   const properties = subscriptionId === 0 ? {} : { subscriptionIdentifier: subscriptionId }
   const packet: Subscribe = { type: 'subscribe', packetId: 0, subscriptions: [subscription], properties }
   return judgeSubscribe(packet, [allowed], { version: 5, bridge: false }, settings)[0]!
 }
 
-function judge(
+function refusalFor(
   subscription: Subscription,
   index: number,
   identifier: number,

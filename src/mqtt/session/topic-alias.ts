@@ -7,20 +7,22 @@ export class InboundAliases<Topic> {
     this.#max = max
   }
 
-  /** False where the alias is over the announced maximum [MQTT-3.3.2-9]. */
+  /** Sets an alias. Returns false if it exceeds the announced maximum [MQTT-3.3.2-9]. */
   set(alias: number, topic: Topic): boolean {
     if (alias > this.#max) return false
     this.#topics[alias] = topic
     return true
   }
 
-  /** Undefined where the alias was never set, or is over the maximum. */
+  /** Returns undefined if the alias was never set or exceeds the maximum. */
   get(alias: number): Topic | undefined {
     return this.#topics[alias]
   }
 }
 
-/** Topic aliases towards the client: the first topics get one each, and keep it while the connection lasts. */
+/**
+ * Topic aliases for messages to the client. The first topics sent get one each and keep it for the whole connection.
+ */
 export class OutboundAliases {
   readonly #max: number
   readonly #aliases = new Map<string, number>()
@@ -29,12 +31,12 @@ export class OutboundAliases {
     this.#max = max
   }
 
-  /** The alias of a topic the client knows already, or 0. */
+  /** Returns the alias already assigned to a topic, or 0. */
   known(topic: string): number {
     return this.#aliases.get(topic) ?? 0
   }
 
-  /** A new alias for a topic, or 0 where none is left. The packet that tells it carries the topic too. */
+  /** Assigns a new alias, or returns 0 if none is left. The first packet that uses it must also carry the topic. */
   assign(topic: string): number {
     if (this.#aliases.size >= this.#max) return 0
     const alias = this.#aliases.size + 1

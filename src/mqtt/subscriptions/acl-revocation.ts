@@ -9,12 +9,13 @@ import type { FrontEnd } from '../connection/context.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import type { Subscribed } from './subscriptions.ts'
 
-/** Connections that are looked at in one go: about 1 ms. */
+/** Connections checked per event loop turn, which takes about 1 ms. */
 const SLICE = 64
 
 /**
- * Closes connections of who would be let in no more, and takes subscriptions away that their clients may not have any more,
- * once rules have changed. Only rules at hand are asked: nobody loses a subscription because somebody else does not answer.
+ * Applies changed users and ACLs to open connections: disconnects revoked users and removes subscriptions that are no
+ * longer allowed. Only locally evaluated rules are checked, so an unreachable authorization service never costs a
+ * client its subscriptions.
  */
 export class Withdrawals {
   readonly #connections: Roster<Connection>
@@ -28,14 +29,14 @@ export class Withdrawals {
     this.#generation = front.auth.generation
   }
 
-  /** Called now and then: begins anew where the rules have changed since. */
+  /** Called on every tick. Restarts the scan of all connections if the rules have changed. */
   look(): void {
     const { generation } = this.#front.auth
     if (generation === this.#generation) return
     this.#generation = generation
-    const isUnderWay = this.#rest !== null
+    const isScanning = this.#rest !== null
     this.#rest = this.#connections[Symbol.iterator]()
-    if (!isUnderWay) this.#step()
+    if (!isScanning) this.#step()
   }
 
   #step(): void {
@@ -52,40 +53,43 @@ export class Withdrawals {
 }
 
 /**
- * Takes what the client of an open session may not have any more; it may be the connection itself. What it may have again comes
- * back: a mistake in the rules, once corrected, leaves nobody without a subscription who was not told.
+ * Checks one open connection against the current rules. Closes it if the user is revoked, and otherwise removes denied
+ * subscriptions. Subscriptions that are allowed again are restored, because the client was never told of their removal.
  */
 export function withdraw(connection: Connection): void {
   const { control, front, tenant, clientId, session } = connection
   if (session.state !== 'open') return
   const { permissions } = session.identity!
-  if (permissions.revoked === true) return void control.leave(REASON.NOT_AUTHORIZED, 'The user is let in no more')
+  if (permissions.revoked === true) return void control.leave(REASON.NOT_AUTHORIZED, "The user's access was revoked")
   if (permissions.atHand !== true) return
-  giveBack(connection, permissions)
+  restoreAllowed(connection, permissions)
   const subscriptions = control.subscriptions!.list()
   const denied = control.persistent ? deniedShares(permissions, subscriptions) : deniedOf(permissions, subscriptions)
   if (denied.length === 0) return
   connection.withdrawn = [...connection.withdrawn, ...denied]
   reportDenied(front, { tenant, clientId }, denied)
   control.subscriptions!.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
-    front.log.warn({ err: error, tenant, clientId }, 'Could not take a subscription away: the connection is closed')
-    // The session is judged again when its client comes back.
-    void control.leave(REASON.SERVER_UNAVAILABLE, 'A subscription that is no longer allowed could not be taken away')
+    front.log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
+    // The subscriptions are checked again when the client reconnects.
+    void control.leave(REASON.SERVER_UNAVAILABLE, 'A subscription that is no longer authorized could not be removed')
   })
 }
 
-/** For what was allowed a while ago, and has come to be only now: rules that have changed since were not asked about it. */
+/**
+ * Checks the connection again if the rules changed after `generation`, that is, while an authorized request was still
+ * in progress.
+ */
 export function withdrawSince(generation: number, connection: Connection): void {
   if (generation !== connection.front.auth.generation) withdraw(connection)
 }
 
-function giveBack(connection: Connection, permissions: Permissions): void {
+function restoreAllowed(connection: Connection, permissions: Permissions): void {
   const allowed = connection.withdrawn.filter(
     ({ filter, options }) => permissions.all || permissions.subscribe(filter, options.qos) === true,
   )
   if (allowed.length === 0) return
   connection.withdrawn = connection.withdrawn.filter((each) => !allowed.includes(each))
-  // Retained messages that came meanwhile are not sent.
+  // Retained messages are not sent for a restored subscription.
   const requests = allowed.map((each) => ({ ...each, retainHandling: 2, refusal: 0 }))
   void connection.control.subscriptions!.subscribe(requests).then((outcomes) => {
     const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
@@ -93,15 +97,15 @@ function giveBack(connection: Connection, permissions: Permissions): void {
   })
 }
 
-/** The client itself has asked for these filters, or for them no more: it has been told how it stands. */
+/** Cancels the automatic restoring of filters that the client has since subscribed to or unsubscribed from itself. */
 export function forgetWithdrawn(connection: Connection, filters: readonly string[]): void {
   if (connection.withdrawn.length === 0) return
   connection.withdrawn = connection.withdrawn.filter(({ filter }) => !filters.includes(filter))
 }
 
 /**
- * Of a session that is kept, only shared subscriptions end: others are to get what it would. Its own queue is sifted on the way
- * to the client: see {@link withoutDenied}.
+ * Returns the denied shared subscriptions of a persistent session. Only these are removed, so that other members get
+ * their messages. Denied messages in the session's own queue are filtered on delivery by {@link withoutDenied}.
  */
 export function deniedShares<Known extends Subscribed>(
   permissions: Permissions,
@@ -113,7 +117,7 @@ export function deniedShares<Known extends Subscribed>(
   )
 }
 
-/** Those that may not be any more, as far as the rules at hand say. */
+/** Returns the subscriptions that the locally evaluated rules deny. */
 function deniedOf<Known extends Subscribed>(permissions: Permissions, subscriptions: readonly Known[]): Known[] {
   if (permissions.all || permissions.atHand !== true) return []
   return subscriptions.filter(({ filter, options }) => {
@@ -128,8 +132,8 @@ function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): 
 }
 
 /**
- * What leaves the queue of a session, without what its client may not receive any more. An exchange of QoS 2 that may have
- * begun is completed: else the client takes the next message with its packet id for a repetition.
+ * Drops the queue entries that the client is no longer allowed to receive. A QoS 2 exchange that may have started is
+ * completed, or the client would take the next message with that packet id for a duplicate.
  */
 export function withoutDenied(connection: Connection, feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
   const { front, session, tenant, clientId } = connection
@@ -153,8 +157,9 @@ export function reportDenied(
 }
 
 /**
- * The session was another user's and has subscriptions that this one may not have: whoever names its client id must not read
- * what waits there. Rejects if the authorizer is unavailable, because the session must be neither resumed nor deleted then.
+ * True if the stored session belongs to another user and has subscriptions that this user is denied. Knowing a client
+ * id must not give access to its queue. Rejects if the authorizer is unavailable, because the session must then be
+ * neither resumed nor deleted.
  */
 export async function isForeign(front: FrontEnd, key: InboxKey, { user, permissions }: Identity): Promise<boolean> {
   if (permissions.all) return false

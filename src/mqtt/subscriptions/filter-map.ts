@@ -1,6 +1,6 @@
 /**
- * What is known of each filter of a session, and the bytes of all filters: every node that matches keeps them in memory,
- * and one of them may have 64 KiB.
+ * A map keyed by topic filter that tracks the total size of its keys. The size is limited by a quota, because every
+ * matching node keeps filters in memory and one filter can be 64 KiB.
  */
 export class FilterMap<Value> extends Map<string, Value> {
   #bytes = 0

@@ -9,8 +9,8 @@ import { claimPersistent } from './subscriptions.ts'
 export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
 
 /**
- * The subscriptions of sessions whose clients are away, as operators change them. Whoever attaches meanwhile wins: then
- * these calls fail with CONFLICT, and the client's connection is to be asked.
+ * Lets operators change the subscriptions of offline sessions. If the client connects meanwhile, the call fails with
+ * CONFLICT and must be repeated on the client's connection.
  */
 export class StoredSubscriptions {
   readonly #inbox: Inbox
@@ -25,11 +25,13 @@ export class StoredSubscriptions {
     this.#quotas = parts.quotas
   }
 
-  /** Resolves with the reason code that SUBACK would have. The client's permissions are not known while it is away. */
+  /**
+   * Resolves with the SUBACK reason code. The ACL is not checked, because an offline client's permissions are unknown.
+   */
   async subscribe(head: StoredSession, wish: SubscribeWish): Promise<number> {
     const { filter, options, refusal } = judgeWish(wish, true, this.#settings.of(head.tenant))
     if (refusal !== 0) return refusal
-    if (!(await this.#takeRoom(head, filter))) return REASON.QUOTA_EXCEEDED
+    if (!(await this.#reserveQuota(head, filter))) return REASON.QUOTA_EXCEEDED
     const owner = ownerOf(head)
     const [outcome] = await this.#inbox.subscribe(owner, [{ filter, options, pending: true }])
     if (outcome === 'quota') return REASON.QUOTA_EXCEEDED
@@ -40,15 +42,18 @@ export class StoredSubscriptions {
     } catch (error) {
       // A subscription that existed before stays in the list, marked pending: the next connection restores its route.
       if (outcome === 'replaced') return failureReason(error)
-      // It stays in the list only where the client has come back: then its connection makes the route.
+      // If the client has reconnected, this call fails, the filter stays, and the new connection adds its route.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
     }
   }
 
-  /** Of the session in bytes, as it counts its filters itself, and of its tenant. */
-  async #takeRoom(head: StoredSession, filter: string): Promise<boolean> {
+  /**
+   * Checks the session's filter byte limit and reserves the tenant's subscription quota. The inbox enforces the filter
+   * count itself.
+   */
+  async #reserveQuota(head: StoredSession, filter: string): Promise<boolean> {
     const filters = (await this.#inbox.subscriptions(head)).map((known) => known.filter)
     if (filters.includes(filter)) return true
     const bytes = filters.reduce((sum, known) => sum + Buffer.byteLength(known), Buffer.byteLength(filter))
@@ -56,12 +61,13 @@ export class StoredSubscriptions {
     return fits && claimPersistent(this.#quotas.of(head.tenant), filter)
   }
 
-  /** Resolves with false where there is no such subscription. */
+  /** Resolves with whether the subscription existed. */
   async unsubscribe(head: StoredSession, filter: string): Promise<boolean> {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // The route goes first, the filter marked: a client that comes back in between makes the route again.
+    // Mark the filter pending before removing its route, so that a client that reconnects in between restores the
+    // route.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

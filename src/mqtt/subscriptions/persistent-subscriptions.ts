@@ -12,7 +12,7 @@ import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 
-/** Most entries that a feed may have under way: see `FeedEntry.packetId`. */
+/** Maximum entries in flight from one feed. See `FeedEntry.packetId`. */
 const FEED_CREDIT_MAX = 32_766
 
 /** Longest time that a CONNACK or SUBACK waits for a group's queue to register the member. */
@@ -21,19 +21,19 @@ const GROUP_OPEN_MS = 1_000
 type Lost = Parameters<FeedSink['lost']>[0]
 
 /**
- * Subscriptions of a persistent session: in its inbox's list, each with a route of its own; and the feeds that bring
- * its queue, and its share of the groups' queues, to the client.
+ * The subscriptions of a persistent session. Each is stored in the session's inbox and has its own route. This class
+ * also owns the feeds that deliver the session's queue and its shared groups' queues to the client.
  */
 export class PersistentSubscriptions implements Subscriptions {
   readonly #connection: Connection
   readonly #owner: Owner
   readonly #lost: (reason: Lost) => void
-  /** Kept to take routes back with the options they were made with. */
+  /** The options of each filter, which are needed to remove its route. */
   readonly #filters = new FilterMap<SubscriptionOptions>()
-  /** Of filters that are on their way into the inbox's list. */
+  /** Bytes of the filters that are being written to the inbox, reserved against the quota. */
   #claimedBytes = 0
   readonly #groups = new Map<string, Feed>()
-  /** What changes the list, or routes. */
+  /** Pending changes to the stored subscriptions or their routes. */
   readonly #changes = new Set<Promise<unknown>>()
   readonly #feed: Feed
 
@@ -67,11 +67,11 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
-    return this.#note(this.#subscribe(requests))
+    return this.#track(this.#subscribe(requests))
   }
 
   unsubscribe(filters: readonly string[]): Promise<boolean[]> {
-    return this.#note(this.#unsubscribe(filters))
+    return this.#track(this.#unsubscribe(filters))
   }
 
   settingsChanged(): void {
@@ -88,7 +88,7 @@ export class PersistentSubscriptions implements Subscriptions {
     while (this.#changes.size > 0) await Promise.allSettled(this.#changes)
   }
 
-  #note<Value>(change: Promise<Value>): Promise<Value> {
+  #track<Value>(change: Promise<Value>): Promise<Value> {
     const end = () => void this.#changes.delete(change)
     this.#changes.add(change)
     change.then(end, end)
@@ -122,7 +122,10 @@ export class PersistentSubscriptions implements Subscriptions {
     }
   }
 
-  /** The inbox's own promise: an UNSUBSCRIBE behind this one must not overtake it. */
+  /**
+   * Returns the inbox's promise itself. Chaining on it would add a microtask, and a following UNSUBSCRIBE could
+   * overtake this request.
+   */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
     const stored = this.#connection.front.inbox.subscribe(this.#owner, subscriptions)
     const release = () => {
@@ -132,7 +135,10 @@ export class PersistentSubscriptions implements Subscriptions {
     return stored
   }
 
-  /** Refused where the session or its tenant has no room for it; one that is known is only replaced. */
+  /**
+   * Marks the request as refused if it exceeds a session or tenant quota. Replacing an existing subscription needs no
+   * quota.
+   */
   #withinQuota(request: FilterRequest): FilterRequest {
     if (request.refusal !== 0 || this.#filters.has(request.filter)) return request
     const { filterBytesPerSessionMax } = this.#connection.session.settings!
@@ -156,10 +162,11 @@ export class PersistentSubscriptions implements Subscriptions {
     return known
   }
 
-  /** A subscription that was in the list when the client came back. */
+  /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Also where its route may be missing: no packet id is taken before each group has said which ones are owed.
+    // Open the group even if its route may be missing: no packet id is allocated until every group has reported the ids
+    // still in use.
     this.#openGroup(filter)
     const { front, control } = this.#connection
     if (!pending) {
@@ -168,14 +175,14 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     const retained = options.qos > 0 && !isShared(filter) ? control.expectRetained() : null
     retained?.owe(filter)
-    this.#note(front.routes.add(this.#owner, filter, options)).then(
+    this.#track(front.routes.add(this.#owner, filter, options)).then(
       () => {
         this.#openGroup(filter)
         if (retained === null) front.inbox.confirm(this.#owner, [filter])
         else retained.add(filter, options)
         retained?.settled()
       },
-      // The client may have been told that it is subscribed: its next connection tries again.
+      // The client may already have a SUBACK for this filter, so disconnect it. Its next connection retries.
       (error: unknown) => control.resumeFailed(error),
     )
   }
@@ -190,8 +197,8 @@ export class PersistentSubscriptions implements Subscriptions {
     try {
       this.#filters.set(filter, options)
       await front.routes.add(this.#owner, filter, options)
-      if (session.state === 'closed') await this.#mustLive()
-      // What is retained is owed from here on: see RetainedStream.
+      if (session.state === 'closed') await this.#assertSessionExists()
+      // If retained messages are due, `RetainedStream` clears the pending mark after it has sent them.
       if (options.qos === 0 || !getsRetained(request, fresh)) front.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -199,13 +206,13 @@ export class PersistentSubscriptions implements Subscriptions {
       if (!fresh && isTemporary(error)) return failureReason(error)
       this.#filters.delete(filter)
       await front.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
-      void this.#note(front.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]))
+      void this.#track(front.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]))
       return failureReason(error)
     }
   }
 
-  /** Where the session has ended, its routes may have been taken back before the last one was made. */
-  async #mustLive(): Promise<void> {
+  /** Throws if the session has ended, because its routes may then have been removed before this one was added. */
+  async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
     const head = await this.#connection.front.inbox.head(this.#owner).catch(() => undefined)
     if (head === undefined || head?.incarnation === incarnation) return
@@ -215,7 +222,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #openGroup(filter: string): void {
     const group = groupOf(this.#owner.tenant, filter)
     if (group === null || this.#connection.session.state !== 'open') return
-    // It was unsubscribed while its route was made.
+    // The client unsubscribed while the route was being added.
     if (!this.#filters.has(filter)) return
     const feed = this.#openGroupFeed(group, filter)
     this.#groups.set(filter, feed)
@@ -249,27 +256,32 @@ export class PersistentSubscriptions implements Subscriptions {
     const options = {
       ...this.#feedOptions(),
       packetIds: outbound!.groupIds,
-      // Anybody may go on with messages of an unordered one.
+      // Unordered groups need no acknowledgement timeout, because any member can take the next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },
-      absent: () => this.#joinAgain(filter),
+      absent: () => this.#rejoin(filter),
     }
     return this.#connection.front.inbox.openGroup(group, this.#owner, options, sink)
   }
 
-  /** What the client has unsubscribed by an earlier connection may have left the group late, after it subscribed again. */
-  #joinAgain(filter: string): void {
+  /**
+   * Rejoins a group. An UNSUBSCRIBE from an earlier connection may have been applied after the client subscribed again.
+   */
+  #rejoin(filter: string): void {
     const { front, control, session } = this.#connection
     const options = this.#filters.get(filter)
     if (options === undefined || session.state !== 'open') return
-    this.#note(front.routes.add(this.#owner, filter, options)).then(
+    this.#track(front.routes.add(this.#owner, filter, options)).then(
       () => this.#openGroup(filter),
       (error: unknown) => control.resumeFailed(error),
     )
   }
 
-  /** QoS 0 passes a group without a look at its members: what this one's subscription asks for is done here. */
+  /**
+   * Applies this member's subscription options to a QoS 0 entry, because the group forwards QoS 0 without looking at
+   * them.
+   */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)
     if (options === undefined) return
@@ -292,7 +304,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const connection = this.#connection
     if (connection.session.state !== 'open') return
     const kept = connection.streaming ? connection.control.retained!.sift(feed, entries) : entries
-    // What a group has for this client goes to others, as its subscription ends.
+    // Group entries are not filtered here: a denied shared subscription is removed, and other members get its messages.
     const allowed = feed === this.#feed ? withoutDenied(connection, feed, kept) : kept
     connection.outbound!.deliverEntries(feed, allowed)
   }

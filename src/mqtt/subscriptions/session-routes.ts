@@ -18,7 +18,7 @@ import { queueLimitsOf } from '../connection/queue-limits.ts'
 
 export interface SessionRoutesParts {
   dist: Dist
-  /** Left out: clean sessions do not consume from the queues of shared groups. */
+  /** If absent, clean sessions do not consume from the queues of shared groups. */
   groupQueues?: GroupQueues
   inbox: Inbox
   settings: Pick<SettingsSource, 'of'>
@@ -26,16 +26,19 @@ export interface SessionRoutesParts {
   log: Logger
 }
 
-/** Routes of ended sessions that are tried again; of more, those stay that no message comes for. */
-const OWED_MAX = 20_000
-const AGAIN_MS = 1_000
+/**
+ * Maximum route removals of ended sessions that wait for a retry. Beyond it, a stale route stays until a message
+ * matches it.
+ */
+const RETRIES_PENDING_MAX = 20_000
+const RETRY_MS = 1_000
 
-/** Groups that are remembered for the settings of one tenant, or of all that have none of their own. */
+/** Maximum groups remembered per settings object as having up-to-date queue limits. */
 const LIMITED_MAX = 10_000
 
 /**
- * The routes of persistent sessions, derived from the filter lists in their inboxes: the list is the truth. A filter is
- * written to the list, marked pending; its route is applied; the mark is cleared.
+ * Maintains the routes of persistent sessions. The filter list in the session's inbox is the source of truth.
+ * Subscribing has three steps: store the filter marked pending, add its route, clear the mark.
  */
 export class SessionRoutes {
   readonly groupQueues: GroupQueues | null
@@ -44,8 +47,8 @@ export class SessionRoutes {
   readonly #settings: Pick<SettingsSource, 'of'>
   readonly #clock: Pick<Clock, 'after'>
   readonly #log: Logger
-  #owed = 0
-  /** Groups whose queues were told their limits by this node, by the settings that these are of. */
+  #retriesPending = 0
+  /** For each settings object, the groups whose queue limits this node has already updated. */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 
   constructor({ dist, groupQueues, inbox, settings, clock, log }: SessionRoutesParts) {
@@ -58,8 +61,8 @@ export class SessionRoutes {
   }
 
   /**
-   * Makes the route of a filter that stands in the session's list; resolves when every match replica has it. The caller
-   * clears the mark when the session lacks nothing else.
+   * Adds the route for a stored filter, and resolves when every match replica has applied it. The caller clears the
+   * pending mark.
    */
   async add(owner: Owner, filter: string, options: SubscriptionOptions): Promise<void> {
     const shared = parseSharedFilter(filter)
@@ -69,27 +72,30 @@ export class SessionRoutes {
     } else await this.#join(owner, { tenant: owner.tenant, ...shared }, options)
   }
 
-  /** Takes routes back. Errors are logged: a delivery to a session without the filter removes its route later. */
+  /** Removes routes. Failures are only logged, because a later delivery removes a stale route. */
   remove(key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]): Promise<unknown> {
     return Promise.all(subscriptions.map((subscription) => this.#tryRemove(key, incarnation, subscription)))
   }
 
   /**
-   * The same for a session that has ended, until it is done: to the topics of a client that never comes back nobody may ever
-   * publish again, and its routes would stay on all nodes.
+   * Removes the routes of an ended session and retries failures. Its topics may never be published to again, so its
+   * routes would otherwise stay on all nodes.
    */
   async removeEnded(key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]): Promise<void> {
     for (let left = subscriptions; ; ) {
       const again = await Promise.all(left.map((subscription) => this.#tryRemove(key, incarnation, subscription)))
       left = left.filter((_, i) => again[i])
-      if (left.length === 0 || this.#owed + left.length > OWED_MAX) return
-      this.#owed += left.length
-      await new Promise<void>((resolve) => void this.#clock.after(AGAIN_MS, resolve))
-      this.#owed -= left.length
+      if (left.length === 0 || this.#retriesPending + left.length > RETRIES_PENDING_MAX) return
+      this.#retriesPending += left.length
+      await new Promise<void>((resolve) => void this.#clock.after(RETRY_MS, resolve))
+      this.#retriesPending -= left.length
     }
   }
 
-  /** The settings of the tenant may have changed since the group was told the limits of its queue: each node tells it once. */
+  /**
+   * Updates a group's queue limits from the tenant's current settings. Each node does so once per group and settings
+   * change.
+   */
   async renewLimits(owner: Owner, filter: string, options: SubscriptionOptions): Promise<void> {
     const { tenant } = owner
     const group = groupOf(tenant, filter)
@@ -100,7 +106,7 @@ export class SessionRoutes {
     limited.add(name)
     await this.#join(owner, group, options).catch((error: unknown) => {
       limited.delete(name)
-      this.#log.warn({ err: error, tenant, filter }, 'Could not tell a shared group the limits of its queue')
+      this.#log.warn({ err: error, tenant, filter }, 'Could not update the queue limits of a shared group')
     })
   }
 
@@ -125,13 +131,13 @@ export class SessionRoutes {
     return none
   }
 
-  /** True where it did not succeed, and may do so later. */
+  /** Removes one route. Returns true if that failed and should be retried. */
   async #tryRemove(key: InboxKey, incarnation: number, { filter, options }: InboxSubscription): Promise<boolean> {
     try {
       await this.#remove(key, incarnation, filter, options)
       return false
     } catch (error) {
-      this.#log.warn({ err: error, tenant: key.tenant, inbox: key.inbox, filter }, 'Could not take a route back')
+      this.#log.warn({ err: error, tenant: key.tenant, inbox: key.inbox, filter }, 'Could not remove a route')
       return error instanceof BrokerError && ERRORS[error.code].retry !== 'never'
     }
   }
@@ -160,7 +166,7 @@ export class SessionRoutes {
     })
   }
 
-  /** Takes a session out of a group, and with the last one the group's route back. */
+  /** Removes a session from a group, and removes the group's route if it was the last member. */
   async leave(group: GroupKey, key: InboxKey, incarnation: number): Promise<void> {
     const left = await this.#inbox.leaveGroup(group, key, incarnation)
     if (left.ended === null) return
@@ -187,7 +193,7 @@ function groupReceiver(group: GroupKey, inbox: InboxId, incarnation: number) {
   } as const
 }
 
-/** The group that a shared filter names; null for a plain filter. */
+/** Returns the group that a shared filter names, or null for a non-shared filter. */
 export function groupOf(tenant: TenantId, filter: string): GroupKey | null {
   const shared = parseSharedFilter(filter)
   return shared === null ? null : { tenant, ...shared }

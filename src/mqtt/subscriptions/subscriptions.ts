@@ -8,25 +8,25 @@ export interface Subscribed {
   options: SubscriptionOptions
 }
 
-/** The subscriptions of one open session, kept where its kind keeps them. */
+/** The subscriptions of one open session. Clean and persistent sessions implement it differently. */
 export interface Subscriptions {
   readonly size: number
-  /** Not any more from before UNSUBACK on. */
+  /** Whether the filter is subscribed. Becomes false before the UNSUBACK is sent. */
   has(filter: string): boolean
   list(): Subscribed[]
-  /** Resolves when every filter that was not refused is a route. Never rejects: failures are refusals. */
+  /** Resolves when every accepted filter has its route. Never rejects: failures are returned as refusals. */
   subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]>
-  /** For each filter whether there was such a subscription. */
+  /** Resolves with whether each subscription existed. */
   unsubscribe(filters: readonly string[]): Promise<boolean[]>
-  /** Its tenant's settings. */
+  /** Called when the tenant's settings have changed. */
   settingsChanged?(): void
-  /** The connection ended. */
+  /** Called when the connection closes. */
   close(): void
-  /** Resolves when nothing that was asked for is under way any more: late, it would undo what the next connection does. */
+  /** Resolves when no change is pending. A change that finished later could undo what the next connection does. */
   settled(): Promise<void>
 }
 
-/** Takes the room for one more subscription of a persistent session; false where its tenant has none. */
+/** Reserves tenant quota for one more persistent subscription. Returns false if the quota is used up. */
 export function claimPersistent({ totals }: TenantUse, filter: string): boolean {
   const { persistentSubscriptions, sharedSubscriptions } = totals
   const concerned = isShared(filter) ? [persistentSubscriptions, sharedSubscriptions] : [persistentSubscriptions]

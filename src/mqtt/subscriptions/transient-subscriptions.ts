@@ -11,12 +11,15 @@ import { FilterMap } from './filter-map.ts'
 import { groupOf } from './session-routes.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
 
-/** Subscriptions that end with the connection: in the node's local table, behind one route a filter. */
+/**
+ * The subscriptions of a clean session. They live in the node's local table, where all subscribers of a filter share
+ * one route.
+ */
 export class TransientSubscriptions implements Subscriptions {
   readonly #connection: Connection
   readonly #filters = new FilterMap<true>()
-  /** From its first ordered group on. */
-  #silence: Silence | null = null
+  /** Created when the client first joins an ordered group. */
+  #ackTimeout: Silence | null = null
   /** By shared filter. Allocated with the first one. */
   #memberships: Map<string, QueueMembership> | null = null
 
@@ -54,12 +57,12 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   close(): void {
-    this.#silence?.close()
+    this.#ackTimeout?.close()
     for (const filter of this.#filters.keys()) this.#remove(filter)
     this.#filters.clear()
   }
 
-  /** Its routes are the node's, which knows who is subscribed. */
+  /** Nothing to wait for: the routes belong to the node, which tracks its own subscribers. */
   async settled(): Promise<void> {}
 
   async #subscribe(request: FilterRequest): Promise<FilterOutcome> {
@@ -75,7 +78,7 @@ export class TransientSubscriptions implements Subscriptions {
       traffic.subscribed('transient', front.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
-      // A refused filter is no subscription, also where its route comes late.
+      // Remove the refused filter, so that it gets no messages even if its route is applied late.
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }
@@ -95,7 +98,7 @@ export class TransientSubscriptions implements Subscriptions {
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
     const { front, tenant } = this.#connection
     const group = groupOf(tenant, filter)
-    if (group?.ordered) this.#silence ??= new Silence(this.#connection, () => this.#orderedGroups())
+    if (group?.ordered) this.#ackTimeout ??= new Silence(this.#connection, () => this.#orderedGroups())
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))

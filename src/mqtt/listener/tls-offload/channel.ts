@@ -1,5 +1,5 @@
 /**
- * The bytes of many connections over one pipe, between a node and one of its TLS processes. Both ends are alike.
+ * Multiplexes many connections over one pipe between a node and one of its TLS processes. Both ends run the same code.
  *
  *     frame = stream u32 LE | kind u8 | length u24 LE | payload
  *
@@ -12,16 +12,16 @@ import { type Carrier, KIND, PAYLOAD_BYTES_MAX, Stream } from './stream.ts'
 
 const HEADER_BYTES = 8
 const SLAB_BYTES = 4 * PAYLOAD_BYTES_MAX
-/** Bytes that may wait for the pipe. Beyond, streams keep theirs, where they count as unsent. */
+/** Maximum bytes buffered for the pipe. Above it, output stays in its stream, where it counts as unsent. */
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)
 
 export interface ChannelOptions {
   pipe: Pick<Transport, 'onData' | 'onDrain' | 'write' | 'writableBytes'>
   clock: Clock
-  /** Runs a callback after the reads of this turn: `setImmediate`. */
+  /** Runs a callback after the reads of this turn, like `setImmediate`. */
   defer(callback: () => void): void
-  /** What the other end has told, in its order with the streams' bytes. */
+  /** Receives a control message from the other end, in order with the streams' data. */
   noted(id: number, note: unknown): void
 }
 
@@ -29,18 +29,21 @@ export class Channel implements Carrier {
   readonly clock: Clock
   readonly defer: (callback: () => void) => void
   readonly #pipe: ChannelOptions['pipe']
-  readonly #noted: ChannelOptions['noted']
+  readonly #onControlMessage: ChannelOptions['noted']
   readonly #streams = new Map<number, Slot<Stream>>()
-  /** For room in the pipe, in order. */
+  /** Streams that wait for buffer space in the pipe, in order. */
   readonly #waiting = new Set<Stream>()
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
-  /** Of the slab: what is not written yet. */
+  /** The range of the slab that has not been written yet. */
   #start = 0
   #end = 0
   #scheduled = false
-  /** All that is handed on lies here. A view of the pipe's own chunk would keep that alive for as long as a client is silent. */
+  /**
+   * Input is copied here before delivery. A view of the pipe's own chunk would keep that chunk alive as long as a
+   * client is idle.
+   */
   readonly #input = Buffer.allocUnsafeSlow(SLAB_BYTES)
-  /** The beginning of a frame. */
+  /** Length of the incomplete frame at the start of the input buffer. */
   #inputBytes = 0
   readonly #onTurn = () => {
     this.#scheduled = false
@@ -51,24 +54,24 @@ export class Channel implements Carrier {
     this.clock = clock
     this.defer = defer
     this.#pipe = pipe
-    this.#noted = noted
+    this.#onControlMessage = noted
     pipe.onData = (chunk) => this.#read(chunk)
     pipe.onDrain = () => this.#drained()
   }
 
-  /** The other end opens the same id. @param released called once it is closed, before `onClose` */
+  /** Opens a stream. The other end must open the same id. `released` is called on close, before `onClose`. */
   open(id: number, released: () => void): Stream {
     const stream = new Stream(this, id, released)
     this.#streams.set(id, { item: stream })
     return stream
   }
 
-  /** Open ones. */
+  /** Number of open streams. */
   get streams(): number {
     return this.#streams.size
   }
 
-  /** Tells the other end something that JSON can hold. False: it is too long. */
+  /** Sends a JSON control message to the other end. Returns false if it is too large. */
   note(id: number, note: object): boolean {
     const payload = Buffer.from(JSON.stringify(note))
     if (payload.length > PAYLOAD_BYTES_MAX) return false
@@ -76,7 +79,7 @@ export class Channel implements Carrier {
     return true
   }
 
-  /** The other end is gone: so are all streams. */
+  /** Closes all streams with an error. Called when the other end has died. */
   fail(error: Error): void {
     for (const { item } of this.#streams.values()) item!.close(error)
   }
@@ -85,7 +88,7 @@ export class Channel implements Carrier {
 
   put(id: number, kind: number, source = EMPTY, start = 0, end = source.length): void {
     const length = end - start
-    if (this.#end + HEADER_BYTES + length > SLAB_BYTES) this.#turnSlab()
+    if (this.#end + HEADER_BYTES + length > SLAB_BYTES) this.#nextSlab()
     const slab = this.#slab
     const at = this.#end
     slab.writeUInt32LE(id, at)
@@ -109,7 +112,7 @@ export class Channel implements Carrier {
     this.#waiting.delete(stream)
   }
 
-  #turnSlab(): void {
+  #nextSlab(): void {
     this.#flush()
     if (this.#end === 0) return
     this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
@@ -118,7 +121,7 @@ export class Channel implements Carrier {
 
   #flush(): void {
     if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
-    // Else the pipe still needs what was written, and the slab is filled on behind it.
+    // Reuse the slab only if the pipe has sent everything. Otherwise keep appending after the written range.
     if (this.#pipe.writableBytes === 0) this.#end = 0
     this.#start = this.#end
   }
@@ -142,7 +145,7 @@ export class Channel implements Carrier {
     }
   }
 
-  /** Returns the bytes of those that were whole. */
+  /** Dispatches all complete frames and returns the number of bytes consumed. */
   #takeFrames(length: number): number {
     const input = this.#input
     let at = 0
@@ -153,8 +156,8 @@ export class Channel implements Carrier {
       const kind = input[at + 4]!
       const payload = input.subarray(at + HEADER_BYTES, end)
       at = end
-      if (kind === KIND.NOTE) this.#noted(id, JSON.parse(payload.toString()))
-      // Of a stream that is closed here, frames may still be on their way.
+      if (kind === KIND.NOTE) this.#onControlMessage(id, JSON.parse(payload.toString()))
+      // Frames may still arrive for a stream that is already closed on this side.
       else this.#streams.get(id)?.item?.receive(kind, payload)
     }
     return at

@@ -1,16 +1,19 @@
-/** Handshakes a second that take the thread less than a hundredth of its time, so that no p99 shows them. */
+/** At this rate, handshakes take under 1 % of the main thread's time and so do not affect p99 latency. */
 const CALM_PER_SECOND = 2
-/** So many more at once are no rush yet. */
+/** Handshakes allowed above that rate before offloading starts. */
 const BURST = 20
 
-/** Whether TLS clients come too fast for the thread that moves messages: a leaky bucket. Time is an argument. */
+/**
+ * A leaky bucket that detects bursts of TLS handshakes that are too fast for the main thread. The caller passes the
+ * time.
+ */
 export class Rush {
   #level = 0
   #atMs = 0
 
   /**
-   * Notes one more client. However long a rush has been, it is over after ten quiet seconds.
-   * @param nowMs monotonic
+   * Records one new TLS client. A burst of any length ends after ten idle seconds.
+   * @param nowMs monotonic time
    */
   arrive(nowMs: number): 'calm' | 'begins' | 'goes-on' {
     const before = Math.max(0, this.#level - ((nowMs - this.#atMs) * CALM_PER_SECOND) / 1000)

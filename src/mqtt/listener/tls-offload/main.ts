@@ -1,4 +1,7 @@
-/** A TLS process: takes sockets from its node, ends TLS and WebSocket, and passes their bytes on. It reads no MQTT. */
+/**
+ * Entry point of a TLS process. It takes sockets from its node, terminates TLS and WebSocket, and relays the bytes
+ * without parsing MQTT.
+ */
 import { Socket } from 'node:net'
 import { systemClock as clock } from '../../../base/clock.ts'
 import { plainAddress } from '../handshake.ts'
@@ -15,7 +18,8 @@ const pipe = new SocketTransport()
 const channel = new Channel({ pipe, clock, defer: setImmediate, noted: pong })
 
 process.title = 'flockmq tls'
-// They come to the whole group, and are the node's: it says goodbye to its clients through here.
+// Ignore signals sent to the process group. The node handles them, and still needs this process to send DISCONNECT to
+// its clients.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, nothing)
 pipe.attach(new Socket({ fd: CHANNEL_FD }))
 pipe.onClose = () => process.exit(0)
@@ -42,20 +46,20 @@ function serve({ id, listener, acceptedAt }: Extract<Order, { type: 'client' }>,
   }
   stagesByListener.get(listener)!.begin(accepted, {
     opened(transport, { remoteAddress, remotePort, certificate }) {
-      if (tell(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
+      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
         return bridge(transport, channel.open(id, nothing))
       }
       transport.destroy()
       this.failed('tlsFailed', remoteAddress, 'the subject of the client certificate is too large')
     },
-    failed: (failure, remoteAddress, reason) => void tell(id, { type: 'failed', failure, remoteAddress, reason }),
+    failed: (failure, remoteAddress, reason) => void sendToNode(id, { type: 'failed', failure, remoteAddress, reason }),
   })
 }
 
 function pong(): void {
-  tell(0, { type: 'pong', residentBytes: process.memoryUsage.rss() })
+  sendToNode(0, { type: 'pong', residentBytes: process.memoryUsage.rss() })
 }
 
-function tell(id: number, note: Note): boolean {
+function sendToNode(id: number, note: Note): boolean {
   return channel.note(id, note)
 }

@@ -1,31 +1,34 @@
-/** What a node and its TLS process tell each other beside the bytes of connections. Both are of one build: see `Offload`. */
+/**
+ * Control messages between a node and its TLS process. They need no versioning, because `Offload` ensures that both run
+ * the same build.
+ */
 import type { Credentials } from '../certificates.ts'
 import type { ListenerOptions, StageContext } from '../contract.ts'
 import type { HandshakeFailure, Origin } from '../handshake.ts'
 
-/** The process's descriptor of the channel; 3 carries the orders. */
+/** The file descriptor of the data channel in the TLS process. Descriptor 3 is Node's IPC channel. */
 export const CHANNEL_FD = 4
 
-/** A listener with TLS: another object when its certificates have changed. */
+/** The configuration of a TLS listener. A new object is created when its certificates change. */
 export interface Port {
   options: ListenerOptions
   limits: Omit<StageContext, 'clock'>
   credentials: Credentials
 }
 
-/** From the node, over Node's own IPC, which can carry a socket. */
+/** A command from the node, sent over Node's IPC channel, which can transfer a socket. */
 export type Order =
-  /** Before the first client of that listener, and after a change. */
+  /** Configures a listener. Sent before its first client and after each certificate change. */
   | { type: 'port'; port: string }
-  /** With its handle, unread. `acceptedAt` is a reading of {@link machineMs}. */
+  /** Hands over a client, with its unread socket handle. `acceptedAt` is a reading of {@link machineMs}. */
   | { type: 'client'; id: number; listener: string; acceptedAt: number }
 
-/** Over the channel, with the id of a client, or 0. */
+/** A control message on the data channel. It is sent with a client's stream id, or with 0. */
 export type Note =
-  /** Its stream is open from here on. */
+  /** The client's handshake succeeded and its stream is now open. */
   | ({ type: 'opened' } & Omit<Origin, 'acceptedAtMs'>)
   | { type: 'failed'; failure: HandshakeFailure; remoteAddress: string; reason: string | null }
-  /** From the node, all that it tells here. */
+  /** A liveness check, and the only message that the node sends this way. */
   | { type: 'ping' }
   | { type: 'pong'; residentBytes: number }
 

@@ -5,7 +5,7 @@ import type { MetricSink, MetricSource } from '../../../base/metrics.ts'
 import { Rush } from './handshake-rate.ts'
 import { type Handover, TlsProcess } from './tls-process.ts'
 
-/** After a process has failed: so long no other is started. */
+/** After a TLS process has failed, no new one is started for this long. */
 const RETRY_MS = 30_000
 
 export interface OffloadOptions {
@@ -17,14 +17,14 @@ export interface OffloadOptions {
   logger: Logger
 }
 
-/** The TLS processes of a node, and which of them gets a client. Shared by all its listeners. */
+/** Manages a node's TLS processes and decides which one gets a client. Shared by all listeners. */
 export class Offload implements MetricSource {
   readonly #options: OffloadOptions
-  /** Of the program, as it was at the node's start. */
+  /** Change time of the program file when the node started. */
   readonly #stamp: number | null
-  readonly #rush = new Rush()
+  readonly #burstDetector = new Rush()
   readonly #processes = new Set<TlsProcess>()
-  /** It gets all clients of this rush. */
+  /** The process that gets all clients of the current burst. */
   #chosen: TlsProcess | null = null
   #startsFromMs = 0
   #taken = 0
@@ -35,28 +35,31 @@ export class Offload implements MetricSource {
     this.#stamp = stampOf(options.program)
   }
 
-  /** Asked for each TLS client. False: it is the node's own, as all is calm, or no process is to be had. */
+  /**
+   * Offers a TLS client for offloading. Returns false if the node must serve it, because there is no burst or no
+   * process is available.
+   */
   take(handover: Handover): boolean {
-    const rush = this.#rush.arrive(this.#options.clock.monotonic())
-    if (rush === 'calm') return false
-    if (rush === 'begins' || !this.#chosen?.takes) this.#chosen = this.#choose()
+    const burst = this.#burstDetector.arrive(this.#options.clock.monotonic())
+    if (burst === 'calm') return false
+    if (burst === 'begins' || !this.#chosen?.takes) this.#chosen = this.#choose()
     if (this.#chosen === null) return false
     this.#taken++
     this.#chosen.take(handover)
     return true
   }
 
-  /** Oldest first. */
+  /** The running TLS processes, oldest first. */
   get processes(): TlsProcess[] {
     return [...this.#processes]
   }
 
-  /** Of all processes, as of some seconds ago. */
+  /** Total resident memory of the TLS processes, as of their last ping. */
   get residentBytes(): number {
     return this.processes.reduce((sum, each) => sum + each.residentBytes, 0)
   }
 
-  /** After all connections were ended. Takes as long as a transport may linger, at most. */
+  /** Stops all TLS processes. Call it after ending all connections. Takes at most the transport linger time. */
   async stop(): Promise<void> {
     this.#startsFromMs = Number.POSITIVE_INFINITY
     for (const each of this.#processes) each.retire()
@@ -65,13 +68,24 @@ export class Offload implements MetricSource {
 
   collect(sink: MetricSink): void {
     const connections = this.processes.reduce((sum, each) => sum + each.connections, 0)
-    sink.gauge('flockmq_tls_processes', 'Processes that end TLS for this node', this.#processes.size)
-    sink.gauge('flockmq_tls_process_connections', 'Connections that they hold, handshakes included', connections)
-    sink.counter('flockmq_tls_process_handovers_total', 'Clients that were given to them', this.#taken)
-    sink.counter('flockmq_tls_process_failures_total', 'Those that did not start, ended or got stuck', this.#failures)
+    sink.gauge('flockmq_tls_processes', 'Running TLS offload processes', this.#processes.size)
+    sink.gauge(
+      'flockmq_tls_process_connections',
+      'Connections in TLS offload processes, including handshakes',
+      connections,
+    )
+    sink.counter('flockmq_tls_process_handovers_total', 'Connections handed over to TLS offload processes', this.#taken)
+    sink.counter(
+      'flockmq_tls_process_failures_total',
+      'TLS offload processes that failed to start, exited or stopped responding',
+      this.#failures,
+    )
   }
 
-  /** The one in which the fewest are disturbed: those who came with an earlier rush are quiet clients by now. */
+  /**
+   * Picks the process in which a burst disturbs the fewest established clients: an empty one, a new one, or the least
+   * loaded.
+   */
   #choose(): TlsProcess | null {
     const [emptiest = null] = this.processes.filter(({ takes }) => takes).sort((a, b) => a.connections - b.connections)
     if (emptiest?.connections === 0) return emptiest
@@ -82,18 +96,18 @@ export class Offload implements MetricSource {
     const { program, processesMax, clock, logger } = this.#options
     if (this.#processes.size >= processesMax || clock.monotonic() < this.#startsFromMs) return null
     try {
-      // An upgrade may replace the files long before the node's restart, and another build may speak otherwise.
+      // An upgrade may replace the files long before the node restarts, and another build may use a different protocol.
       if (stampOf(program) !== this.#stamp) throw new Error(`"${program}" has changed: restart the node`)
       const started = new TlsProcess(program, clock)
       this.#processes.add(started)
-      logger.info({ tlsPid: started.pid }, 'TLS clients come in a rush: a process of its own serves them')
+      logger.info({ tlsPid: started.pid }, 'TLS handshake burst: started a TLS offload process')
       void started.ended.then((error) => {
         this.#processes.delete(started)
-        if (error !== null) this.#failed(error, 'A TLS process failed, and its clients have lost their connections')
+        if (error !== null) this.#failed(error, 'TLS offload process failed: its clients were disconnected')
       })
       return started
     } catch (error) {
-      this.#failed(error as Error, 'Cannot start a TLS process: the node computes handshakes itself')
+      this.#failed(error as Error, 'Cannot start a TLS offload process: handshakes run in the node itself')
       return null
     }
   }

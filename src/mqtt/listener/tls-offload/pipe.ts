@@ -1,9 +1,9 @@
 import type { Transport } from '../contract.ts'
 import type { Stream } from './stream.ts'
 
-/** Passes bytes both ways between a client and its stream to the node. Each is read only as fast as the other takes. */
+/** Relays bytes in both directions between a client and its stream to the node, with backpressure. */
 export function bridge(client: Transport, node: Stream): void {
-  // Copies: what is read is valid during the call, and what is written may have to wait.
+  // Copy the bytes: input is valid only during the call, and the write may be queued.
   const toNode = (bytes: Buffer) => {
     if (!node.write(Buffer.from(bytes))) client.pause()
   }
@@ -17,7 +17,7 @@ export function bridge(client: Transport, node: Stream): void {
   node.onClose = () => client.destroy()
   node.onEnd = () => {
     client.end()
-    // The node may listen on, for a DISCONNECT.
+    // Keep relaying input, because the node may still be looking for a DISCONNECT.
     client.onData = toNode
   }
 }

@@ -1,6 +1,6 @@
 /**
- * One connection's bytes within a channel, as a transport. Each direction has a window, as in HTTP/2 (RFC 9113 5.2): who does not
- * read holds up its own writer and nobody else, and what waits for it is bounded.
+ * One connection within a multiplexed channel, exposed as a transport. Each direction has a flow control window, as in
+ * HTTP/2 (RFC 9113 5.2), so a slow reader blocks only its own writer and its buffer is bounded.
  */
 import type { Clock } from '../../../base/clock.ts'
 import { Fifo } from '../../../base/fifo.ts'
@@ -9,28 +9,31 @@ import { LINGER_MS } from '../socket-transport.ts'
 
 export const KIND = {
   DATA: 0,
-  /** So many bytes of the window are free again: u32 LE. */
+  /** Returns a number of bytes (u32 LE) to the sender's window. */
   CREDIT: 1,
-  /** No data follows. With the code of an error, if there was one. */
+  /** No more data follows. The payload is an error code, if there was an error. */
   END: 2,
-  /** It is closed, whatever still waits. */
+  /** Closes the stream immediately and discards pending data. */
   RESET: 3,
-  /** The channel's own. */
+  /** A control message for the channel itself. */
   NOTE: 4,
 } as const
 
 export const PAYLOAD_BYTES_MAX = 32 * 1024
 export const WINDOW_BYTES = 128 * 1024
-/** What a frame takes of the window beside its bytes: about what it takes to hold it. */
+/**
+ * Charged to the window for each frame in addition to its payload. It approximates the memory overhead of buffering a
+ * frame.
+ */
 const FRAME_COST_BYTES = 128
 
-/** What a stream needs of its channel. */
+/** The part of a channel that a stream needs. */
 export interface Carrier {
   readonly clock: Clock
   defer(callback: () => void): void
   /** Copies `source[start, end)` into a frame. */
   put(id: number, kind: number, source?: Buffer, start?: number, end?: number): void
-  /** False: {@link Stream.pump} is called when there is. */
+  /** Whether the pipe has buffer space. If not, {@link Stream.pump} is called once it has. */
   hasRoom(stream: Stream): boolean
   forget(stream: Stream): void
 }
@@ -42,23 +45,23 @@ export class Stream implements Transport {
   onData: (buffer: Buffer) => void = nothing
   onClose: (error: Error | null) => void = nothing
   onDrain: () => void = nothing
-  /** The other end has ended, and all its bytes are handed on. Null: that closes the stream. */
+  /** Called when the other end has ended and all its data is delivered. If null, the stream closes at that point. */
   onEnd: (() => void) | null = null
   writableBytes = 0
   readonly id: number
   readonly #carrier: Carrier
   readonly #released: () => void
   #windowBytes = WINDOW_BYTES
-  /** Handed on, and not given back to the other end's window yet. */
-  #owedBytes = 0
+  /** Bytes that were delivered and not yet credited back to the sender's window. */
+  #uncreditedBytes = 0
   readonly #unsent = new Fifo<Buffer>()
-  /** Of the first of them. */
+  /** Bytes of the first unsent buffer that were already sent. */
   #sentBytes = 0
   readonly #held = new Fifo<Buffer>()
   #paused = false
   #own: 'open' | 'ending' | 'ended' | 'closed' = 'open'
   #other: 'open' | 'ending' | 'ended' = 'open'
-  /** Of an error, which goes with the end: this one's, or the other's. */
+  /** The error code that accompanies the end of the stream, from either side. Empty if there is none. */
   #code = ''
   #cancelLinger = nothing
 
@@ -87,7 +90,7 @@ export class Stream implements Transport {
 
   resume(): void {
     this.#paused = false
-    // The caller first takes what it has itself.
+    // Defer delivery, so that the caller first handles the input that it has buffered.
     if (this.#held.length > 0 || this.#other === 'ending') this.#carrier.defer(() => this.#flow())
   }
 
@@ -98,7 +101,7 @@ export class Stream implements Transport {
     this.finish(null)
   }
 
-  /** As {@link end}, but what waits does so for as long as the other end likes. */
+  /** Like {@link end}, but without a timeout for sending the pending output. */
   finish(error: NodeJS.ErrnoException | null): void {
     if (this.#own !== 'open') return
     this.#own = 'ending'
@@ -114,7 +117,7 @@ export class Stream implements Transport {
     this.close(this.#error)
   }
 
-  /** The socket is the other end's, which delays nothing. */
+  /** Does nothing: the socket belongs to the TLS process, which always disables Nagle's algorithm. */
   setNoDelay(): void {}
 
   // --- for the channel
@@ -123,7 +126,7 @@ export class Stream implements Transport {
   receive(kind: number, payload: Buffer): void {
     if (kind === KIND.DATA) {
       if (this.#paused || this.#held.length > 0) this.#held.push(Buffer.from(payload))
-      else this.#handOn(payload)
+      else this.#deliver(payload)
     } else if (kind === KIND.CREDIT) {
       this.#windowBytes += payload.readUInt32LE(0)
       this.pump()
@@ -134,7 +137,7 @@ export class Stream implements Transport {
     } else this.close(null)
   }
 
-  /** Sends what waits, as far as there is room. */
+  /** Sends pending output, as far as the window and the pipe allow. */
   pump(): void {
     const waited = this.writableBytes > 0
     for (let first = this.#unsent.peek(); first !== undefined; first = this.#unsent.peek()) {
@@ -153,7 +156,7 @@ export class Stream implements Transport {
     }
   }
 
-  /** Without a word to the other end. */
+  /** Closes the stream locally, without notifying the other end. */
   close(error: Error | null): void {
     if (this.#own === 'closed') return
     this.#own = 'closed'
@@ -173,7 +176,7 @@ export class Stream implements Transport {
       : Object.assign(new Error(`The connection broke: ${this.#code}`), { code: this.#code })
   }
 
-  /** Returns up to where. */
+  /** Sends as much of the buffer as fits, and returns the offset reached. */
   #send(buffer: Buffer, from: number): number {
     let at = from
     while (at < buffer.length && this.#windowBytes > 0 && this.#carrier.hasRoom(this)) {
@@ -189,15 +192,15 @@ export class Stream implements Transport {
     while (!this.#paused && this.#own !== 'closed') {
       const held = this.#held.shift()
       if (held === undefined) return this.#other === 'ending' ? this.#otherEnded() : undefined
-      this.#handOn(held)
+      this.#deliver(held)
     }
   }
 
-  #handOn(payload: Buffer): void {
-    this.#owedBytes += payload.length + FRAME_COST_BYTES
-    if (this.#owedBytes >= WINDOW_BYTES / 2) {
-      credit.writeUInt32LE(this.#owedBytes)
-      this.#owedBytes = 0
+  #deliver(payload: Buffer): void {
+    this.#uncreditedBytes += payload.length + FRAME_COST_BYTES
+    if (this.#uncreditedBytes >= WINDOW_BYTES / 2) {
+      credit.writeUInt32LE(this.#uncreditedBytes)
+      this.#uncreditedBytes = 0
       this.#carrier.put(this.id, KIND.CREDIT, credit)
     }
     this.onData(payload)

@@ -8,95 +8,100 @@ import { Channel } from './channel.ts'
 import { CHANNEL_FD, encodePort, machineMs, type Note, type Order, type Port } from './messages.ts'
 import { KIND } from './stream.ts'
 
-const LOOK_MS = 5_000
-/** Looks without an answer until it counts as stuck. They are counted, not timed: it may be the node that stood still. */
-const SILENT_LOOKS_MAX = 4
-/** Looks without a client until it ends. */
-const IDLE_LOOKS_MAX = 12
+const CHECK_MS = 5_000
+/**
+ * Unanswered pings after which the process counts as stuck. They are counted instead of timed, because the node itself
+ * may have stalled.
+ */
+const MISSED_PINGS_MAX = 4
+/** Consecutive checks without any client after which the process is stopped. */
+const IDLE_CHECKS_MAX = 12
 const ID_MAX = 0xffff_ffff
 
-/** An accepted connection that nobody has read yet. */
+/** An accepted connection that has not been read yet. */
 export interface Handover {
   port: Port
   handle: Handle
   outcome: Outcome
-  /** Called once the connection is closed, however far it came. */
+  /** Called when the connection closes, whether or not its handshake finished. */
   released(): void
 }
 
 interface Pending extends Omit<Handover, 'handle'> {
-  /** Null: it has left, and is closed here. */
+  /** Null once the handle has been sent to the process and closed here. */
   handle: Handle | null
   acceptedAtMs: number
   /** The peer's address, for the log if the process never reports on this connection. */
   address: string
 }
 
-/** The node's hold on one TLS process (`main.ts`), from its start to its end. */
+/** The node's handle on one TLS process (`main.ts`): starts it, hands it clients, monitors it and stops it. */
 export class TlsProcess {
-  /** Resolves when it is gone: with null where it was asked to. */
+  /** Resolves when the process has exited: with null after a requested stop, and otherwise with the error. */
   readonly ended: Promise<Error | null>
-  /** As of the last look. */
+  /** Resident memory of the process, as of its last pong. */
   residentBytes = 0
   readonly #clock: Clock
   readonly #child: ChildProcess
   readonly #pipe = new SocketTransport()
   readonly #channel: Channel
-  /** By id, oldest first: those whose handshake is not over. */
+  /** Connections whose handshake has not finished, by id, oldest first. */
   readonly #pending = new Map<number, Pending>()
-  /** As it was told them. */
+  /** The listener configurations that were last sent to the process. */
   readonly #ports = new Map<string, Port>()
   #lastId = 0
-  /** Up to here, connections have left or failed. */
+  /** Connections up to this id have been sent to the process or have failed. */
   #sentId = 0
   #sends = false
-  #silentLooks = 0
-  #idleLooks = 0
+  #missedPings = 0
+  #idleChecks = 0
   #state: 'serves' | 'retires' | 'gone' = 'serves'
   #cancelTimer = () => {}
   #resolve: (error: Error | null) => void = () => {}
 
-  /** Throws where the system has no room for another process. @param program path of the built `main.ts` */
+  /** Starts the process, or throws if the system cannot create one. `program` is the path of the built `main.ts`. */
   constructor(program: string, clock: Clock) {
     this.#clock = clock
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve
     })
-    const noted = (id: number, note: unknown) => this.#noted(id, note as Note)
+    const noted = (id: number, note: unknown) => this.#onControlMessage(id, note as Note)
     this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, noted })
     this.#child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'] })
     this.#child.on('error', (error) => this.#end(error))
-    if (this.#child.pid === undefined) throw new Error('The system has no room for another process')
-    this.#child.on('exit', (code, signal) => this.#end(new Error(`It ended with ${signal ?? `exit code ${code}`}`)))
+    if (this.#child.pid === undefined) throw new Error('The system could not create a process')
+    this.#child.on('exit', (code, signal) =>
+      this.#end(new Error(`The process exited with ${signal ?? `exit code ${code}`}`)),
+    )
     this.#pipe.attach(this.#child.stdio[CHANNEL_FD] as Socket)
     this.#pipe.start()
-    this.#lookLater()
+    this.#scheduleCheck()
   }
 
   get pid(): number {
     return this.#child.pid!
   }
 
-  /** Handshakes included. */
+  /** Number of connections, including unfinished handshakes. */
   get connections(): number {
     return this.#pending.size + this.#channel.streams
   }
 
-  /** False: it is to get no more. */
+  /** Whether the process accepts more connections. */
   get takes(): boolean {
     return this.#state === 'serves' && this.#lastId < ID_MAX
   }
 
-  /** The connection is the process's from now on. */
+  /** Transfers a connection to the process. */
   take({ port, handle, outcome, released }: Handover): void {
     const id = ++this.#lastId
-    this.#idleLooks = 0
+    this.#idleChecks = 0
     const address = plainAddress(peerOf(handle).address)
     this.#pending.set(id, { port, handle, outcome, released, address, acceptedAtMs: this.#clock.monotonic() })
     if (!this.#sends) this.#sendNext()
   }
 
-  /** Drops unfinished handshakes, and ends it once the connections that were ended have got their last bytes. */
+  /** Drops unfinished handshakes, and stops the process once its closing connections have sent their last bytes. */
   retire(): void {
     if (this.#state !== 'serves') return
     this.#state = 'retires'
@@ -107,8 +112,8 @@ export class TlsProcess {
   }
 
   /**
-   * One at a time: Node goes through all that wait in its own queue for each one that leaves. Where an order fails the process is
-   * gone, which is told by itself.
+   * Sends handles one at a time, because Node scans its whole IPC queue for each handle sent. A failed send means that
+   * the process has died, which the 'exit' event reports.
    */
   #sendNext(): void {
     let pending: Pending | undefined
@@ -124,13 +129,13 @@ export class TlsProcess {
     const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
     const order: Order = { type: 'client', id: this.#sentId, listener, acceptedAt }
     this.#child.send(order, handle as unknown as SendHandle, () => {
-      letGo(pending)
+      closeHandle(pending)
       this.#sendNext()
     })
   }
 
-  #noted(id: number, note: Note): void {
-    this.#silentLooks = 0
+  #onControlMessage(id: number, note: Note): void {
+    this.#missedPings = 0
     if (note.type === 'pong') this.residentBytes = note.residentBytes
     else if (note.type === 'failed') this.#fail(id, note.failure, note.reason, note.remoteAddress)
     else if (note.type === 'opened') this.#opened(id, note)
@@ -152,24 +157,24 @@ export class TlsProcess {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
     this.#pending.delete(id)
-    letGo(pending)
+    closeHandle(pending)
     pending.released()
     pending.outcome.failed(failure, remoteAddress ?? pending.address, reason)
   }
 
-  #lookLater(): void {
-    this.#cancelTimer = this.#clock.after(LOOK_MS, () => {
-      if (++this.#silentLooks > SILENT_LOOKS_MAX) return this.#end(new Error('It does not answer'))
-      if (this.connections === 0 && ++this.#idleLooks > IDLE_LOOKS_MAX) return this.retire()
+  #scheduleCheck(): void {
+    this.#cancelTimer = this.#clock.after(CHECK_MS, () => {
+      if (++this.#missedPings > MISSED_PINGS_MAX) return this.#end(new Error('The process does not respond to pings'))
+      if (this.connections === 0 && ++this.#idleChecks > IDLE_CHECKS_MAX) return this.retire()
       this.#channel.note(0, { type: 'ping' } satisfies Note)
       this.#failOverdue()
-      this.#lookLater()
+      this.#scheduleCheck()
     })
   }
 
-  /** The process has the time in its own eye: these are sockets that never reached it. */
+  /** Fails sockets that never reached the process. The process enforces the handshake timeout for all others. */
   #failOverdue(): void {
-    const beforeMs = this.#clock.monotonic() - LOOK_MS
+    const beforeMs = this.#clock.monotonic() - CHECK_MS
     for (const [id, { acceptedAtMs, port }] of this.#pending) {
       if (acceptedAtMs + port.limits.handshakeTimeoutMs > beforeMs) return
       this.#fail(id, 'handshakeTimeouts', 'the TLS process did not take the connection in time')
@@ -188,12 +193,12 @@ export class TlsProcess {
     this.#child.kill('SIGKILL')
     this.#pipe.destroy()
     for (const id of this.#pending.keys()) this.#fail(id, 'handshakeAborted', error && 'the TLS process failed')
-    this.#channel.fail(error ?? new Error('The node stops'))
+    this.#channel.fail(error ?? new Error('The node is shutting down'))
     this.#resolve(error)
   }
 }
 
-function letGo(pending: Pending): void {
+function closeHandle(pending: Pending): void {
   pending.handle?.close()
   pending.handle = null
 }
