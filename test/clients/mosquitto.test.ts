@@ -1,4 +1,4 @@
-/** Debian's mosquitto clients, and mosquitto itself as a bridge, against a real process. */
+/** Tests a real broker process with Debian's Mosquitto clients, and with Mosquitto itself as a bridge. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -32,7 +32,7 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     expect(await start('pub', args).end()).toBe(0)
   }
 
-  /** A mosquitto_sub whose subscriptions stand. */
+  /** Starts a mosquitto_sub and waits for its SUBACK. */
   async function subscribe(...args: string[]): Promise<Program> {
     const program = start('sub', ['-d', '-F', 'message %q %r %t %p', ...args])
     await program.line(/received SUBACK/)
@@ -56,7 +56,7 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     expect(await subscriber.line(/^message 1 0 large x{100000}$/)).toBeTruthy()
   })
 
-  test('a retained message waits for its subscriber, and is cleared', async () => {
+  test('a retained message is delivered to a later subscriber and can be cleared', async () => {
     await publish('-t', 'retained/a', '-q', '1', '-r', '-m', 'kept')
     const first = await subscribe('-t', 'retained/#', '-q', '1')
     await first.line(/^message 1 1 retained\/a kept$/)
@@ -67,10 +67,10 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     expect(await second.line(/^message/)).toBe('message 1 1 retained/b marker')
   })
 
-  test('the will of a killed client is published, that of one that leaves is not', async () => {
+  test('the will is published for a killed client, but not after a clean disconnect', async () => {
     const watcher = await subscribe('-t', 'will/#', '-q', '1')
     const will = (name: string) => ['--will-topic', `will/${name}`, '--will-payload', 'gone', '--will-qos', '1']
-    // It says goodbye after its first message.
+    // This client disconnects cleanly after its first message.
     const leaver = await subscribe('-t', 'last', '-C', '1', ...will('leaver'))
     await publish('-t', 'last', '-m', 'x')
     expect(await leaver.end()).toBe(0)
@@ -128,34 +128,37 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     ).toEqual(lines.toSorted())
   })
 
-  test.skipIf(!hasMosquittoBroker)('what a mosquitto bridges is on both sides once, and retained on both', async () => {
-    const [port] = await freePorts(1)
-    const folder = mkdtempSync(join(tmpdir(), 'flockmq-bridge-'))
-    const lines = [
-      `listener ${port} 127.0.0.1`,
-      ...['allow_anonymous true', 'log_dest stdout', 'log_type all'],
-      ...['connection flockmq', `address 127.0.0.1:${broker.port}`, 'topic bridged/# both 1'],
-    ]
-    writeFileSync(join(folder, 'mosquitto.conf'), `${lines.join('\n')}\n`)
-    const bridge = new Program('mosquitto', ['-c', join(folder, 'mosquitto.conf')])
-    running.push(bridge)
-    await bridge.line(/Received SUBACK/)
-    const there = ['-p', `${port}`]
-    const remote = await subscribe(...there, '-t', 'bridged/#', '-q', '1')
-    const local = await subscribe('-t', 'bridged/#', '-q', '1')
-    await publish(...there, '-t', 'bridged/there', '-q', '1', '-r', '-m', 'x')
-    await local.line(/^message 1 0 bridged\/there x$/)
-    await publish('-t', 'bridged/here', '-q', '1', '-r', '-m', 'y')
-    await remote.line(/^message 1 0 bridged\/here y$/)
-    // What came back would have come before it.
-    await publish('-t', 'bridged/end', '-q', '1', '-m', 'z')
-    await remote.line(/^message 1 0 bridged\/end z$/)
-    const came = (program: Program) => program.lines.filter((line) => line.startsWith('message'))
-    expect(came(remote).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
-    expect(came(local).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
-    await (await subscribe(...there, '-t', 'bridged/here', '-q', '1')).line(/^message 1 1 bridged\/here y$/)
-    rmSync(folder, { recursive: true })
-  })
+  test.skipIf(!hasMosquittoBroker)(
+    'a Mosquitto bridge delivers each message once on both sides, and retains it on both',
+    async () => {
+      const [port] = await freePorts(1)
+      const folder = mkdtempSync(join(tmpdir(), 'flockmq-bridge-'))
+      const lines = [
+        `listener ${port} 127.0.0.1`,
+        ...['allow_anonymous true', 'log_dest stdout', 'log_type all'],
+        ...['connection flockmq', `address 127.0.0.1:${broker.port}`, 'topic bridged/# both 1'],
+      ]
+      writeFileSync(join(folder, 'mosquitto.conf'), `${lines.join('\n')}\n`)
+      const bridge = new Program('mosquitto', ['-c', join(folder, 'mosquitto.conf')])
+      running.push(bridge)
+      await bridge.line(/Received SUBACK/)
+      const there = ['-p', `${port}`]
+      const remote = await subscribe(...there, '-t', 'bridged/#', '-q', '1')
+      const local = await subscribe('-t', 'bridged/#', '-q', '1')
+      await publish(...there, '-t', 'bridged/there', '-q', '1', '-r', '-m', 'x')
+      await local.line(/^message 1 0 bridged\/there x$/)
+      await publish('-t', 'bridged/here', '-q', '1', '-r', '-m', 'y')
+      await remote.line(/^message 1 0 bridged\/here y$/)
+      // A message looped back by the bridge would arrive before this marker.
+      await publish('-t', 'bridged/end', '-q', '1', '-m', 'z')
+      await remote.line(/^message 1 0 bridged\/end z$/)
+      const came = (program: Program) => program.lines.filter((line) => line.startsWith('message'))
+      expect(came(remote).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
+      expect(came(local).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
+      await (await subscribe(...there, '-t', 'bridged/here', '-q', '1')).line(/^message 1 1 bridged\/here y$/)
+      rmSync(folder, { recursive: true })
+    },
+  )
 
   test('properties of version 5 pass through', async () => {
     const subscriber = start('sub', ['-d', '-V', 'mqttv5', '-t', 'props', '-F', 'message %C %R %P %p'])

@@ -1,4 +1,4 @@
-/** mqtt.js against a real process, over tcp and WebSocket. */
+/** Tests a real broker process with mqtt.js, over TCP and WebSocket. */
 import { connect as begin, type IClientOptions, type IConnackPacket, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
@@ -55,7 +55,7 @@ async function connect(transport: 'tcp' | 'ws', options: IClientOptions = {}): P
   const url = transport === 'tcp' ? `mqtt://127.0.0.1:${broker.port}` : `ws://127.0.0.1:${broker.wsPort}/mqtt`
   const mqtt = begin(url, { reconnectPeriod: 0, ...options })
   clients.push(mqtt)
-  // The listener for messages is there before the first one of a resumed session.
+  // Attach the message listener before a resumed session delivers its first message.
   const client = new Client(mqtt)
   client.connack = await new Promise<IConnackPacket>((resolve, reject) => {
     mqtt.once('connect', resolve)
@@ -111,7 +111,7 @@ for (const transport of ['tcp', 'ws'] as const) {
         expect({ payload, retain: packet.retain }).toEqual({ payload: 'kept', retain: true })
       })
 
-      test('the will of a client that breaks off is published', async () => {
+      test('the will is published when a client drops its connection', async () => {
         const watcher = await open()
         await watcher.mqtt.subscribeAsync(`${root}/will`, { qos: 1 })
         const will = { topic: `${root}/will`, payload: Buffer.from('gone'), qos: 1, retain: false } as const
@@ -151,7 +151,7 @@ for (const transport of ['tcp', 'ws'] as const) {
         expect(members.map(({ waiting }) => waiting)).toEqual([0, 0, 0])
       })
 
-      test('after unsubscribing nothing comes', async () => {
+      test('no message arrives after unsubscribing', async () => {
         const subscriber = await open()
         await subscriber.mqtt.subscribeAsync([`${root}/gone`, `${root}/marker`], { qos: 1 })
         await subscriber.mqtt.unsubscribeAsync(`${root}/gone`)
@@ -183,7 +183,7 @@ test('request and response with correlation data', async () => {
   expect(answer.packet.properties!.correlationData).toEqual(correlationData)
 })
 
-test('topic aliases of mqtt.js both ways', async () => {
+test('topic aliases work in both directions', async () => {
   const subscriber = await connect('tcp', { protocolVersion: 5, properties: { topicAliasMaximum: 10 } })
   await subscriber.mqtt.subscribeAsync('a/topic/with/an/alias', { qos: 1 })
   const publisher = await connect('tcp', { protocolVersion: 5, autoUseTopicAlias: true, autoAssignTopicAlias: true })

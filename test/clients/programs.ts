@@ -9,7 +9,7 @@ export const hasMosquitto: boolean = ['mosquitto_pub', 'mosquitto_sub', 'mosquit
   (name) => spawnSync('which', [name]).status === 0,
 )
 
-/** The broker, which Debian keeps apart from its clients. */
+/** True if the Mosquitto broker is installed. Debian packages it separately from the clients. */
 export const hasMosquittoBroker: boolean = spawnSync('which', ['mosquitto']).status === 0
 
 /** A program under test, and the lines that it wrote. */
@@ -20,7 +20,7 @@ export class Program {
   readonly #closed: Promise<unknown>
 
   constructor(name: string, args: readonly string[], input = '') {
-    // Line by line, although a pipe is no terminal.
+    // Force line buffering, which a program turns off when it writes to a pipe.
     this.child = spawn('stdbuf', ['-oL', name, ...args], { stdio: ['pipe', 'pipe', 'pipe'] })
     this.#closed = once(this.child, 'close')
     for (const stream of [this.child.stdout!, this.child.stderr!]) {
@@ -42,7 +42,7 @@ export class Program {
     }, `${count} lines like ${pattern}`)
   }
 
-  /** Waits for its end; gives the exit code. */
+  /** Waits for the program to exit and returns its exit code. */
   async end(): Promise<number | null> {
     await withTimeout(this.#closed, () => `the end of ${this.child.spawnargs.join(' ')}: ${this.lines.join('\n')}`)
     return this.child.exitCode

@@ -3,10 +3,10 @@ import type { Duplex } from 'node:stream'
 import { expect } from 'vitest'
 import * as wire from './wire.ts'
 
-/** How long an answer may take before a test fails: the machine may be busy. Runs of mutations wait less. */
+/** Timeout for a response, generous because the machine may be busy. Mutation runs use a shorter one. */
 const ANSWER_MS_MAX = Number(process.env.CONFORMANCE_ANSWER_MS ?? 8_000)
 
-/** Fields that must be as given; objects and lists in full. */
+/** Expected packet fields. Objects and lists must match completely. */
 export type Expected = { [Field in keyof wire.Received]?: unknown }
 
 export type PublishFields = Omit<wire.PublishFields, 'version'>
@@ -18,8 +18,8 @@ interface Waiter {
 }
 
 /**
- * A client that sends what it is told to, byte by byte, and judges every packet that comes back. It answers nothing by
- * itself: what a test does not do is not done.
+ * A raw MQTT client that sends exactly the bytes it is given and validates every packet it receives. It never responds
+ * automatically.
  */
 export class RawClient {
   readonly version: wire.Version
@@ -73,7 +73,7 @@ export class RawClient {
     this.send(wire.unsubscribe({ version: this.version, filters, ...options }))
   }
 
-  /** Closes without a DISCONNECT: the will is due. */
+  /** Closes without a DISCONNECT, which triggers the will. */
   drop(): void {
     this.#stream.destroy()
   }
@@ -116,26 +116,28 @@ export class RawClient {
     if (received !== null) throw this.#error(`The connection should close, but ${received.type} came`)
   }
 
-  /** The broker ends the connection after an error: version 5 is told why [MQTT-4.13.1-1], 3.x is not. */
+  /**
+   * Expects the broker to close after an error: with a DISCONNECT for MQTT 5 [MQTT-4.13.1-1], and without one for 3.x.
+   */
   async expectError(reasonCode: number): Promise<void> {
     if (this.version === 5) await this.expect('disconnect', { reasonCode })
     await this.expectClose()
   }
 
-  /** Nothing came since: proven by a round trip. */
+  /** Checks with a ping round trip that no packet is pending. */
   async expectSilence(): Promise<void> {
     this.send(wire.PINGREQ)
     await this.expect('pingresp')
   }
 
-  /** A PUBLISH with these fields, acknowledged to its end. */
+  /** Expects a PUBLISH with these fields and completes its acknowledgement. */
   async receive(fields: Expected = {}): Promise<wire.Received> {
     const received = await this.expect('publish', fields)
     await this.acknowledge(received)
     return received
   }
 
-  /** Acknowledges a PUBLISH that was received, to the end of its exchange. */
+  /** Completes the QoS 1 or 2 exchange for a received PUBLISH. */
   async acknowledge(received: wire.Received): Promise<void> {
     const id = received.packetId!
     if (received.qos === 1) this.send(wire.ack('puback', id))
@@ -145,7 +147,7 @@ export class RawClient {
     this.send(wire.ack('pubcomp', id))
   }
 
-  /** Everything that came up to now, unanswered: proven by a round trip. */
+  /** Returns all packets received before a ping round trip, without acknowledging them. */
   async drain(): Promise<wire.Received[]> {
     this.send(wire.PINGREQ)
     const received: wire.Received[] = []
@@ -158,7 +160,7 @@ export class RawClient {
 
   // --- whole exchanges
 
-  /** Publishes and sees the exchange through; returns the reason code of the first answer. */
+  /** Publishes and completes the exchange. Returns the reason code of the PUBACK or PUBREC. */
   async publish(topic: string, payload = '', fields: PublishFields = {}): Promise<number> {
     const qos = fields.qos ?? 0
     const packetId = fields.packetId ?? this.#nextId++
@@ -172,7 +174,10 @@ export class RawClient {
     return answer.reasonCode!
   }
 
-  /** Subscribes to one filter; `options` is its options byte, so that a QoS alone is one. Returns the reason code. */
+  /**
+   * Subscribes to one filter and returns the reason code. `options` is the options byte, so a plain QoS is a valid
+   * value.
+   */
   async subscribe(filter: string, options = 0, values: wire.Properties = {}): Promise<number> {
     const packetId = this.#nextId++
     this.sendSubscribe([[filter, options]], { packetId, properties: values })
@@ -194,7 +199,7 @@ export class RawClient {
 
   // --- inside
 
-  /** As {@link expect}, past PUBLISH packets that are under way already: those stay to be read. */
+  /** Like {@link expect}, but skips PUBLISH packets that are already in flight and leaves them to be read later. */
   async #passBy(type: wire.PacketName, fields: Expected): Promise<void> {
     const passed: wire.Received[] = []
     for (let next = await this.next(); ; next = await this.next()) {

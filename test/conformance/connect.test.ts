@@ -12,14 +12,14 @@ const h = useBroker({
   ],
 })
 
-/** A CONNECT that the version has no CONNACK for: 5.0 tells why, 3.x is closed in silence. */
+/** Expects a malformed CONNECT to be refused: with a CONNACK in MQTT 5.0, and by a plain close in 3.x. */
 async function malformed(fields: wire.ConnectFields, reasonCode = 0x81): Promise<void> {
   const client = await h.begin(fields)
   if (fields.version !== 4) await client.expect('connack', { reasonCode })
   await client.expectClose()
 }
 
-test('[MQTT-3.1.0-1] [v3:MQTT-3.1.0-1] [MQTT-3.14.0-1] [fails:1] a first packet that is no CONNECT closes the connection, without an answer', async () => {
+test('[MQTT-3.1.0-1] [v3:MQTT-3.1.0-1] [MQTT-3.14.0-1] [fails:1] a first packet other than CONNECT closes the connection without a response', async () => {
   const packets = [
     wire.PINGREQ,
     wire.publish({ version: 4 }),
@@ -53,7 +53,7 @@ test('[MQTT-3.1.2-1] [v3:MQTT-3.1.2-1] [paho3:testBasic] [paho5:test_basic] an u
   }
 })
 
-test('[MQTT-3.1.2-2] [v3:MQTT-3.1.2-2] [fails:2] an unknown protocol level is answered in the way its client knows', async () => {
+test('[MQTT-3.1.2-2] [v3:MQTT-3.1.2-2] [fails:2] an unknown protocol level is refused in a CONNACK format that the client understands', async () => {
   for (const level of [6, 9, 0x7f]) {
     const client = await h.begin({ level, clientId: 'c' })
     await client.expect('connack', { reasonCode: 0x84 })
@@ -91,7 +91,7 @@ test('[MQTT-3.1.2-13] [v3:MQTT-3.1.2-15] [fails:4] will retain without a will is
   await inBoth((version) => malformed({ version, clientId: 'c', flags: 0x22 }))
 })
 
-test('[MQTT-3.1.2-16] [MQTT-3.1.2-18] [v3:MQTT-3.1.2-18] [v3:MQTT-3.1.2-20] [fails:4] fields whose flags are not set are trailing bytes', async () => {
+test('[MQTT-3.1.2-16] [MQTT-3.1.2-18] [v3:MQTT-3.1.2-18] [v3:MQTT-3.1.2-20] [fails:4] fields whose flags are not set make CONNECT malformed', async () => {
   await inBoth(async (version) => {
     await malformed({ version, clientId: 'c', username: 'u', flags: 0x02 })
     await malformed({ version, clientId: 'c', username: 'u', password: 'p', flags: 0x82 })
@@ -111,7 +111,7 @@ test('[v3:MQTT-3.1.2-22] [fails:4] a password without a user name is malformed i
   await h.connect({ password: 'p' })
 })
 
-test('[MQTT-3.1.2-28] response information is returned to those who ask for it', async () => {
+test('[MQTT-3.1.2-28] response information is returned only on request', async () => {
   const quiet = await h.connect({ properties: { requestResponse: 0 } })
   expect(quiet.connack.properties.responseInformation).toBeUndefined()
   expect((await h.connect()).connack.properties.responseInformation).toBeUndefined()
@@ -119,7 +119,7 @@ test('[MQTT-3.1.2-28] response information is returned to those who ask for it',
   expect(asking.connack.properties.responseInformation).toBe('replies/here')
 })
 
-test('[MQTT-3.1.2-29] without problem information no reason string comes but with CONNACK and DISCONNECT', async () => {
+test('[MQTT-3.1.2-29] without problem information, only CONNACK and DISCONNECT carry a reason string', async () => {
   const client = await h.connect({ username: 'limited', properties: { requestProblem: 0 } })
   client.sendPublish({ topic: 'denied/x', qos: 1, packetId: 9 })
   await client.expect('puback', { reasonCode: 0x87, properties: {} })
@@ -184,7 +184,7 @@ test('[MQTT-3.1.3-5] [v3:MQTT-3.1.3-5] client ids of 1 to 23 letters and digits 
   })
 })
 
-test('[MQTT-3.1.3-6] [MQTT-3.1.3-7] [MQTT-3.2.2-16] [v3:MQTT-3.1.3-6] [paho3:test_zero_length_clientid] [paho5:test_zero_length_clientid] [paho5:test_assigned_clientid] an empty client id becomes a unique one, which 5.0 is told', async () => {
+test('[MQTT-3.1.3-6] [MQTT-3.1.3-7] [MQTT-3.2.2-16] [v3:MQTT-3.1.3-6] [paho3:test_zero_length_clientid] [paho5:test_zero_length_clientid] [paho5:test_assigned_clientid] an empty client id is replaced by a unique one, which MQTT 5.0 gets in CONNACK', async () => {
   const ids: unknown[] = []
   for (const clean of [true, false, true]) {
     const client = await h.connect({ clientId: '', clean, properties: { sessionExpiry: 60 } })
@@ -193,7 +193,7 @@ test('[MQTT-3.1.3-6] [MQTT-3.1.3-7] [MQTT-3.2.2-16] [v3:MQTT-3.1.3-6] [paho3:tes
   }
   expect(ids.every((id) => typeof id === 'string' && id !== '')).toBe(true)
   expect(new Set(ids).size).toBe(3)
-  // It is the session's name from now on.
+  // The assigned id identifies the session from now on.
   const again = await h.connect({ clientId: ids[0] as string, ...KEPT })
   expect(again.connack.sessionPresent).toBe(true)
   const old = [await h.connect({ version: 4, clientId: '' }), await h.connect({ version: 4, clientId: '' })]
@@ -261,7 +261,7 @@ test('[MQTT-3.1.4-5] [v3:MQTT-3.1.4-4] [paho3:testBasic] [paho5:test_basic] an a
   }
 })
 
-test('[MQTT-3.1.4-6] [v3:MQTT-3.1.4-5] what follows a refused CONNECT is not processed', async () => {
+test('[MQTT-3.1.4-6] [v3:MQTT-3.1.4-5] packets after a refused CONNECT are not processed', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const subscriber = await h.subscriber(topic, 0, { version })
@@ -290,7 +290,7 @@ test('[MQTT-3.1.4-6] packets behind a CONNECT wait for its acceptance', async ()
   await subscriber.receive({ payload: 'early' })
 })
 
-test('[MQTT-3.2.0-1] [v3:MQTT-3.2.0-1] [fails:24] CONNACK is the first packet, before what a resumed session is owed', async () => {
+test('[MQTT-3.2.0-1] [v3:MQTT-3.2.0-1] [fails:24] CONNACK is the first packet, before the queued messages of a resumed session', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }
@@ -320,7 +320,7 @@ test('[MQTT-3.2.2-1] [MQTT-3.2.2-6] [MQTT-3.2.2-8] [v3:MQTT-3.2.2-4] a refusal h
   })
 })
 
-test('[MQTT-3.2.2-9] [MQTT-3.2.2-10] a broker without QoS 2 says so, and still takes subscriptions of any QoS', async () => {
+test('[MQTT-3.2.2-9] [MQTT-3.2.2-10] a broker without QoS 2 announces it, and still accepts subscriptions of any QoS', async () => {
   for (const [tenant, highest] of [
     ['q1', 1],
     ['q0', 0],
@@ -378,7 +378,7 @@ test('[MQTT-3.2.2-17] [MQTT-3.2.2-18] [fails:15] a topic alias over the announce
   await none.expectError(0x94)
 })
 
-test('[MQTT-3.2.2-19] [MQTT-3.2.2-20] [fails:14] a CONNACK leaves its reason string out rather than be too large', async () => {
+test('[MQTT-3.2.2-19] [MQTT-3.2.2-20] [fails:14] CONNACK omits its reason string to fit the maximum packet size', async () => {
   const short = await h.begin({ clientId: 'c', username: 'bad', properties: { maximumPacketSize: 12 } })
   const connack = await short.expect('connack', { reasonCode: 0x86, properties: {} })
   expect(connack.size).toBeLessThanOrEqual(12)
@@ -389,7 +389,7 @@ test('[MQTT-3.2.2-19] [MQTT-3.2.2-20] [fails:14] a CONNACK leaves its reason str
 test('[MQTT-3.1.2-21] [MQTT-3.2.2-21] [paho5:test_server_keep_alive] [fails:25] the server keep-alive is announced', async () => {
   const client = await h.connect({ username: 'sk/x', keepAlive: 120 })
   expect(client.connack.properties.serverKeepAlive).toBe(60)
-  // 3.x cannot be told: its own keep-alive counts, none as well.
+  // MQTT 3.x has no Server Keep Alive, so the client's value applies, even 0.
   await (await h.connect({ version: 4, username: 'sk/x', keepAlive: 0 })).expectSilence()
 })
 
@@ -413,7 +413,7 @@ test.concurrent('[MQTT-3.1.2-22] [MQTT-3.2.2-22] [v3:MQTT-3.1.2-24] [paho3:test_
   await Promise.all([run(4), run(5)])
 })
 
-test.concurrent('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet keeps the connection', async () => {
+test.concurrent('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet resets the keep-alive timer', async () => {
   const run = async (version: 4 | 5) => {
     const client = await h.connect({ version, keepAlive: 1 })
     for (let i = 0; i < 4; i++) {
@@ -426,7 +426,7 @@ test.concurrent('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet keeps the connect
   await Promise.all([run(4), run(5)])
 })
 
-test('[MQTT-3.2.2-22] a keep-alive of 0 is left to the client', async () => {
+test('[MQTT-3.2.2-22] a keep-alive of 0 is accepted unchanged', async () => {
   const client = await h.connect({ keepAlive: 0 })
   expect(client.connack.properties.serverKeepAlive).toBeUndefined()
 })

@@ -57,7 +57,7 @@ test('every form of DISCONNECT is understood', async () => {
   await subscriber.receive({ payload: 'marker' })
 })
 
-test('[MQTT-3.14.2-3] [MQTT-3.14.2-4] [fails:14] a DISCONNECT leaves its reason string out rather than be too large', async () => {
+test('[MQTT-3.14.2-3] [MQTT-3.14.2-4] [fails:14] DISCONNECT omits its reason string to fit the maximum packet size', async () => {
   const short = await h.connect({ properties: { maximumPacketSize: 22 } })
   short.send(wire.hex('c1 00'))
   const small = await short.expect('disconnect', { reasonCode: 0x81, properties: {} })
@@ -67,7 +67,7 @@ test('[MQTT-3.14.2-3] [MQTT-3.14.2-4] [fails:14] a DISCONNECT leaves its reason 
   expect((await long.expect('disconnect')).properties.reasonString).toBeTypeOf('string')
 })
 
-test('[MQTT-3.14.4-1] [MQTT-3.14.4-2] [MQTT-4.13.1-1] [MQTT-4.13.2-1] [fails:23] an error of the client is told by DISCONNECT, then nothing more comes and the connection closes', async () => {
+test('[MQTT-3.14.4-1] [MQTT-3.14.4-2] [MQTT-4.13.1-1] [MQTT-4.13.2-1] [fails:23] a client error gets a DISCONNECT as the last packet, and the connection closes', async () => {
   const cases: [Buffer, number][] = [
     [wire.hex('c1 00'), 0x81],
     [wire.hex('30 02 00 00'), 0x81],
@@ -90,7 +90,7 @@ test('[MQTT-3.14.4-1] [MQTT-3.14.4-2] [MQTT-4.13.1-1] [MQTT-4.13.2-1] [fails:23]
   }
 })
 
-test('[v3:MQTT-4.8.0-1] an error of a 3.1.1 client closes its connection without a word', async () => {
+test('[v3:MQTT-4.8.0-1] an error by a 3.1.1 client closes the connection without a packet', async () => {
   for (const packet of [wire.hex('c1 00'), wire.hex('30 02 00 00'), wire.connect({ version: 4, clientId: 'x' })]) {
     const client = await h.connect({ version: 4 })
     client.send(packet, wire.PINGREQ)
@@ -98,7 +98,7 @@ test('[v3:MQTT-4.8.0-1] an error of a 3.1.1 client closes its connection without
   }
 })
 
-test('[MQTT-3.14.4-1] [v3:MQTT-3.14.4-1] [v3:MQTT-3.14.4-2] what follows a DISCONNECT is not processed, and the broker closes', async () => {
+test('[MQTT-3.14.4-1] [v3:MQTT-3.14.4-1] [v3:MQTT-3.14.4-2] packets after DISCONNECT are not processed, and the broker closes the connection', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const subscriber = await h.subscriber(topic, 0)
@@ -124,7 +124,7 @@ test('[MQTT-3.15.1-1] AUTH with flags is malformed', async () => {
   }
 })
 
-test("[MQTT-3.15.2-1] AUTH with a reason code that is not a client's ends the connection with 0x82", async () => {
+test('[MQTT-3.15.2-1] AUTH with a reason code that clients may not send ends the connection with 0x82', async () => {
   for (const code of [0x00, 0x01, 0x17, 0x80, 0x87]) {
     const client = await h.connect({ properties: { authMethod: 'one-step', authData: Buffer.from('secret') } })
     client.send(wire.auth(code, { authMethod: 'one-step' }))
@@ -152,7 +152,7 @@ test('[fails:17] authentication data without a method is refused with 0x82', asy
   await client.expectError(0x82)
 })
 
-test('[MQTT-4.12.0-2] [MQTT-4.12.0-3] [MQTT-4.12.0-5] [MQTT-3.1.2-30] AUTH goes forth and back until CONNACK, with the method of CONNECT', async () => {
+test('[MQTT-4.12.0-2] [MQTT-4.12.0-3] [MQTT-4.12.0-5] [MQTT-3.1.2-30] AUTH packets are exchanged until CONNACK, with the method of CONNECT', async () => {
   const client = await h.begin({ clientId: name('c'), properties: { authMethod: 'two-step' } })
   await client.expect('auth', { reasonCode: 0x18, properties: { authMethod: 'two-step', authData: 'challenge' } })
   client.send(wire.auth(0x18, { authMethod: 'two-step', authData: Buffer.from('response') }))
@@ -171,7 +171,7 @@ test('[MQTT-3.1.2-30] anything but AUTH or DISCONNECT before CONNACK is refused'
   }
 })
 
-test('a client may give up between AUTH and CONNACK by DISCONNECT', async () => {
+test('a client may abort authentication with DISCONNECT', async () => {
   const topic = name()
   const subscriber = await h.subscriber(topic, 1)
   const client = await h.begin({ clientId: name('c'), will: { topic }, properties: { authMethod: 'two-step' } })

@@ -207,7 +207,7 @@ test('[MQTT-2.2.1-3] [v3:MQTT-2.3.1-1] [fails:7] packet identifier 0 ends the co
   })
 })
 
-test('[MQTT-2.2.1-4] [v3:MQTT-2.3.1-4] [MQTT-4.3.2-1] [MQTT-4.3.3-1] the broker gives every message in flight an identifier of its own', async () => {
+test('[MQTT-2.2.1-4] [v3:MQTT-2.3.1-4] [MQTT-4.3.2-1] [MQTT-4.3.3-1] every message in flight has a distinct packet identifier', async () => {
   await inBoth(async (version) => {
     for (const kept of [false, true]) {
       const topic = name()
@@ -261,7 +261,7 @@ test('[MQTT-2.2.2-1] a packet without properties has a property length of 0', as
   await refusesPacket(5, wire.hex('30 03 00 01 61'), 0x81)
 })
 
-test('[MQTT-4.2-1] packets arrive whole in whatever pieces the stream delivers them', async () => {
+test('[MQTT-4.2-1] packets are reassembled however the stream is split', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const subscriber = await h.subscriber(topic, 1, { version })

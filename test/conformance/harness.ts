@@ -8,7 +8,7 @@ export const NO_LOCAL = 0x04
 export const RETAIN_AS_PUBLISHED = 0x08
 export const retainHandling = (value: number): number => value << 4
 
-/** A session that outlives its connection, in the words of each version. */
+/** CONNECT fields for a persistent session, in both protocol versions. */
 export const KEPT = { clean: false, properties: { sessionExpiry: 100 } }
 
 let unique = 0
@@ -18,7 +18,7 @@ export function name(word = 't'): string {
   return `${word}${process.pid}x${++unique}`
 }
 
-/** Time itself is what the test is about: an expiry, a delay, a keep-alive. */
+/** Sleeps. Only for tests that are about time: expiry, will delay or keep-alive. */
 export function elapse(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
@@ -64,8 +64,8 @@ export class Harness {
   }
 
   /**
-   * Waits until new subscriptions to `topic` are sent `payload`: nobody is told when a retained message of QoS 0, or of
-   * a will, is stored.
+   * Polls until a new subscription to `topic` receives `payload`. Needed because storing a retained QoS 0 message or
+   * will is not acknowledged.
    */
   async stored(topic: string, payload: string): Promise<void> {
     const client = await this.connect()
@@ -85,7 +85,7 @@ export class Harness {
 
 /** Starts a broker before the tests of a file and stops it after them. */
 export function useBroker(options: BrokerOptions = {}): Harness {
-  // Longer than the longest wait for an answer, so that a failure shows the conversation.
+  // Longer than the response timeout, so that a failure shows the packet log.
   vi.setConfig({ testTimeout: 30_000 })
   const harness = new Harness()
   beforeAll(async () => {

@@ -12,7 +12,7 @@ const h = useBroker({
   ],
 })
 
-test('[MQTT-3.1.2-24] [MQTT-3.1.2-25] [fails:14] [paho5:test_maximum_packet_size] a message that is too large for a client is left out, whole', async () => {
+test('[MQTT-3.1.2-24] [MQTT-3.1.2-25] [fails:14] [paho5:test_maximum_packet_size] a message that is too large for a client is dropped, not truncated', async () => {
   for (const kept of [false, true]) {
     for (const aliases of [0, 5]) {
       const topic = name()
@@ -35,7 +35,7 @@ test('[MQTT-3.1.2-24] [MQTT-3.1.2-25] [fails:14] [paho5:test_maximum_packet_size
   }
 })
 
-test('[MQTT-3.1.2-25] a message that was too large does not take from the receive maximum', async () => {
+test('[MQTT-3.1.2-25] a message dropped as too large does not count against the receive maximum', async () => {
   for (const kept of [false, true]) {
     const topic = name()
     const properties = { maximumPacketSize: 64, receiveMaximum: 1, sessionExpiry: kept ? 60 : 0 }
@@ -47,7 +47,7 @@ test('[MQTT-3.1.2-25] a message that was too large does not take from the receiv
   }
 })
 
-test('[MQTT-3.1.2-24] [MQTT-3.1.2-25] a retained message that is too large is left out', async () => {
+test('[MQTT-3.1.2-24] [MQTT-3.1.2-25] a retained message that is too large is dropped', async () => {
   const root = name()
   const publisher = await h.connect()
   await publisher.publish(`${root}/a`, 'x'.repeat(100), { qos: 1, retain: true })
@@ -70,7 +70,7 @@ test('a packet of the largest announced size passes', async () => {
   expect((await subscriber.receive()).payload).toBe(payload)
 })
 
-test('a full queue gives up the oldest message, or the newest, as its tenant wants it', async () => {
+test('a full queue drops the oldest or the newest message, as the tenant has configured', async () => {
   for (const [tenant, left] of [
     ['tiny', ['3', '4', '5', '6', '7']],
     ['newest', ['0', '1', '2', '3', '4']],
@@ -86,7 +86,7 @@ test('a full queue gives up the oldest message, or the newest, as its tenant wan
   }
 })
 
-test('[v3:MQTT-4.8.0-2] a publish that cannot be accepted now: 5.0 is told by its ack, 3.1.1 by the end of the connection', async () => {
+test('[v3:MQTT-4.8.0-2] a publish that fails temporarily gets a negative ack in 5.0, and closes the connection in 3.1.1', async () => {
   const current = await h.connect({ username: 'full/x' })
   expect(await current.publish(name(), 'x', { qos: 1, retain: true })).toBe(0x97)
   expect(await current.publish(name(), 'x', { qos: 2, retain: true })).toBe(0x97)
@@ -96,7 +96,7 @@ test('[v3:MQTT-4.8.0-2] a publish that cannot be accepted now: 5.0 is told by it
   await old.expectClose()
 })
 
-test('a subscriber that stops reading delays nobody', async () => {
+test('a subscriber that stops reading does not delay other clients', async () => {
   const topic = name()
   const stuck = await h.subscriber(topic, 0)
   const reader = await h.subscriber(topic, 0)

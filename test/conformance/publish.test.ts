@@ -1,4 +1,4 @@
-/** Section 3.3: PUBLISH, but for retained messages, which have a file of their own. */
+/** Section 3.3: PUBLISH. Retained messages have their own file. */
 import { expect, test } from 'vitest'
 import { elapse, inBoth, KEPT, NO_LOCAL, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
@@ -33,7 +33,7 @@ test('[MQTT-3.3.1-4] [v3:MQTT-3.3.1-4] QoS 3 ends the connection', async () => {
   await inBoth((version) => refusesPacket(version, wire.publish({ version, qos: 3 }), 0x81))
 })
 
-test('[MQTT-3.3.2-1] [v3:MQTT-3.3.2-1] a topic must be there and be UTF-8', async () => {
+test('[MQTT-3.3.2-1] [v3:MQTT-3.3.2-1] a topic name is required and must be UTF-8', async () => {
   await inBoth(async (version) => {
     await refusesPacket(version, wire.publish({ version, topic: '' }), 0x82)
     await refusesPacket(version, wire.publish({ version, topic: Buffer.from('61ff', 'hex') }), 0x81)
@@ -101,7 +101,7 @@ test('[MQTT-3.3.2-4] [MQTT-3.3.2-15] [MQTT-3.3.2-16] [MQTT-3.3.2-17] [MQTT-3.3.2
   }
 })
 
-test('[fails:16] a 3.1.1 subscriber gets the payload without properties, a 5.0 one of a 3.1.1 publisher none', async () => {
+test('[fails:16] messages between 5.0 and 3.1.1 clients arrive without properties', async () => {
   const topic = name()
   const old = await h.subscriber(topic, 1, { version: 4 })
   const current = await h.subscriber(topic, 1)
@@ -123,7 +123,7 @@ test('[MQTT-3.3.2-13] [MQTT-3.3.2-14] [MQTT-3.3.2-19] [fails:16] a response topi
   }
 })
 
-test('[fails:16] a payload that is not UTF-8 as its format says is refused with 0x99', async () => {
+test('[fails:16] an invalid payload that is declared as UTF-8 is refused with 0x99', async () => {
   const payload = Buffer.from('ff', 'hex')
   const client = await h.connect()
   for (const [qos, answer] of [
@@ -153,7 +153,7 @@ test('properties that do not belong to PUBLISH, or come twice, end the connectio
   for (const properties of twice) await refusesPacket(5, wire.publish({ properties }), 0x82)
 })
 
-test.concurrent('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] a message that waited too long is not delivered; others say how long they may still wait', async () => {
+test.concurrent('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] an expired message is not delivered, and others carry their remaining expiry interval', async () => {
   const topic = name()
   const fields = { clientId: name('c'), ...KEPT }
   await (await h.subscriber(topic, 2, fields)).disconnect()
@@ -214,7 +214,7 @@ test('[MQTT-3.3.2-9] [fails:15] a topic alias over the maximum ends the connecti
   }
 })
 
-test('[MQTT-3.3.2-12] [fails:15] every alias up to the maximum is accepted, may be set anew, and is not passed on', async () => {
+test('[MQTT-3.3.2-12] [fails:15] every alias up to the maximum is accepted, may be reassigned, and is not forwarded', async () => {
   const root = name()
   const subscriber = await h.subscriber(`${root}/#`, 0)
   const client = await h.connect()
@@ -335,14 +335,14 @@ test('[MQTT-3.3.4-7] [fails:13] [paho5:test_flow_control2] more publishes than t
   await client.expectError(0x93)
 })
 
-test('[MQTT-3.3.4-7] [fails:13] exactly the receive maximum is accepted, again and again', async () => {
+test('[MQTT-3.3.4-7] [fails:13] exactly the receive maximum is accepted repeatedly', async () => {
   const client = await h.connect()
   const maximum = client.connack.properties.receiveMaximum as number
   for (let round = 0; round < 3; round++) {
     const ids = Array.from({ length: maximum }, (_, i) => i + 1)
     client.send(...ids.map((packetId) => wire.publish({ topic: 'a', qos: 2, packetId })))
     for (const packetId of ids) await client.expect('pubrec', { packetId })
-    // A repetition of one under way is none more.
+    // A retransmission of an in-flight publish does not count again.
     client.sendPublish({ topic: 'a', qos: 2, packetId: 1, dup: true })
     await client.expect('pubrec', { packetId: 1 })
     client.send(...ids.map((packetId) => wire.ack('pubrel', packetId)))
@@ -388,7 +388,7 @@ test('[MQTT-3.3.4-9] [MQTT-4.9.0-2] a QoS 2 message counts until PUBCOMP, or a P
   }
 })
 
-test('[MQTT-3.3.4-10] [MQTT-4.9.0-3] at the receive maximum everything but QoS 1 and 2 goes on', async () => {
+test('[MQTT-3.3.4-10] [MQTT-4.9.0-3] at the receive maximum, only QoS 1 and 2 publishes are held back', async () => {
   const topic = name()
   const subscriber = await h.subscriber(topic, 2, { properties: { receiveMaximum: 1 } })
   const publisher = await h.connect()
@@ -404,7 +404,7 @@ test('[MQTT-3.3.4-10] [MQTT-4.9.0-3] at the receive maximum everything but QoS 1
   await subscriber.receive({ payload: 'waits' })
 })
 
-test('[v3:MQTT-3.3.5-2] a publish that is not allowed is answered: 0x87 in 5.0, as usual in 3.1.1', async () => {
+test('[v3:MQTT-3.3.5-2] an unauthorized publish gets 0x87 in 5.0 and a normal ack in 3.1.1', async () => {
   const watcher = await h.subscriber('denied/#', 0)
   await inBoth(async (version) => {
     for (const username of ['limited', 'slow']) {
@@ -422,7 +422,7 @@ test('[v3:MQTT-3.3.5-2] a publish that is not allowed is answered: 0x87 in 5.0, 
   await watcher.expectSilence()
 })
 
-test('an answer of permission that comes late keeps the order of messages', async () => {
+test('asynchronous authorization preserves message order', async () => {
   const topic = name()
   const subscriber = await h.subscriber(topic, 2)
   const publisher = await h.connect({ username: 'slow' })
@@ -431,7 +431,7 @@ test('an answer of permission that comes late keeps the order of messages', asyn
   for (const { payload, qos } of sent) await subscriber.receive({ payload, qos })
 })
 
-test('[MQTT-3.8.3-3] [fails:12] [paho5:test_subscribe_options] no local: an own message comes only by subscriptions without it', async () => {
+test('[MQTT-3.8.3-3] [fails:12] [paho5:test_subscribe_options] a client gets its own message only through subscriptions without No Local', async () => {
   for (const kept of [{}, KEPT]) {
     const topic = name()
     const client = await h.subscriber(topic, 1 | NO_LOCAL, kept)

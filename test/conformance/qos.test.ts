@@ -6,7 +6,7 @@ import * as wire from './wire.ts'
 
 const h = useBroker()
 
-test('[MQTT-3.4.2-1] [MQTT-3.5.2-1] [MQTT-3.6.2-1] [MQTT-3.7.2-1] an ack with a reason code that is not its own ends the connection with 0x82', async () => {
+test('[MQTT-3.4.2-1] [MQTT-3.5.2-1] [MQTT-3.6.2-1] [MQTT-3.7.2-1] an ack with a reason code of another packet type ends the connection with 0x82', async () => {
   const cases = [
     ['puback', 0x92],
     ['puback', 0x01],
@@ -52,7 +52,7 @@ test('[MQTT-3.4.2-1] [MQTT-3.5.2-1] every valid form of an ack is accepted', asy
   await subscriber.expectSilence()
 })
 
-test('[MQTT-3.4.2-2] [MQTT-3.4.2-3] [MQTT-3.5.2-2] [MQTT-3.5.2-3] [MQTT-3.6.2-2] [MQTT-3.6.2-3] [MQTT-3.7.2-2] [MQTT-3.7.2-3] [MQTT-3.9.2-1] [MQTT-3.9.2-2] [MQTT-3.11.2-1] [MQTT-3.11.2-2] no answer is made larger than the client takes by a reason string or user properties', async () => {
+test('[MQTT-3.4.2-2] [MQTT-3.4.2-3] [MQTT-3.5.2-2] [MQTT-3.5.2-3] [MQTT-3.6.2-2] [MQTT-3.6.2-3] [MQTT-3.7.2-2] [MQTT-3.7.2-3] [MQTT-3.9.2-1] [MQTT-3.9.2-2] [MQTT-3.11.2-1] [MQTT-3.11.2-2] reason strings and user properties never make an ack exceed the maximum packet size', async () => {
   const client = await h.connect({ username: 'limited', properties: { maximumPacketSize: 30 } })
   const sizes: number[] = []
   const note = async (type: wire.PacketName, fields = {}) => sizes.push((await client.expect(type, fields)).size)
@@ -108,13 +108,13 @@ test('[MQTT-4.3.2-2] [MQTT-4.3.3-2] [v3:MQTT-4.3.2-1] [v3:MQTT-4.3.3-1] a new me
       await publisher.publish(topic, `${qos}`, { qos })
       await online.receive({ qos, dup: false })
     }
-    // Waited in a queue and was never sent before.
+    // This message was queued and has never been sent.
     const offline = await h.connect(fields)
     for (const qos of [1, 2]) await offline.receive({ qos, dup: false })
   })
 })
 
-test('[MQTT-3.3.1-1] [v3:MQTT-3.3.1-1] [MQTT-4.4.0-1] [v3:MQTT-4.4.0-1] [MQTT-4.3.2-3] [MQTT-4.3.3-3] [v3:MQTT-2.3.1-3] [fails:8] [paho3:test_redelivery_on_reconnect] [paho5:test_redelivery_on_reconnect] what was not acknowledged is sent again after a reconnect, with its identifier and DUP', async () => {
+test('[MQTT-3.3.1-1] [v3:MQTT-3.3.1-1] [MQTT-4.4.0-1] [v3:MQTT-4.4.0-1] [MQTT-4.3.2-3] [MQTT-4.3.3-3] [v3:MQTT-2.3.1-3] [fails:8] [paho3:test_redelivery_on_reconnect] [paho5:test_redelivery_on_reconnect] unacknowledged messages are resent after a reconnect, with their identifier and DUP', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }
@@ -125,7 +125,7 @@ test('[MQTT-3.3.1-1] [v3:MQTT-3.3.1-1] [MQTT-4.4.0-1] [v3:MQTT-4.4.0-1] [MQTT-4.
     for (let i = 0; i < 4; i++) first.push(await subscriber.expect('publish', { payload: `${i}`, dup: false }))
     subscriber.send(wire.ack('puback', first[2]!.packetId!))
     await subscriber.expectSilence()
-    // An end by DISCONNECT, by a broken socket and by a takeover are the same to the session.
+    // DISCONNECT, a broken socket and a takeover must all have the same effect on the session.
     await subscriber.disconnect()
     subscriber = await h.connect(fields)
     const again = [first[0]!, first[1]!, first[3]!]
@@ -183,7 +183,7 @@ test('[MQTT-4.4.0-2] [MQTT-4.3.3-4] an ack of 0x80 or more ends the exchange: no
   }
 })
 
-test('[MQTT-4.3.2-5] [v3:MQTT-4.3.2-2] [fails:8] after PUBACK the identifier stands for a new message, DUP or not', async () => {
+test('[MQTT-4.3.2-5] [v3:MQTT-4.3.2-2] [fails:8] after PUBACK, a reused identifier is a new message, even with DUP', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const topic = name()
@@ -222,7 +222,7 @@ test('[MQTT-4.3.3-5] [MQTT-4.3.3-6] [fails:10] a PUBREL that was not answered is
   })
 })
 
-test('a PUBREC that comes again is answered by PUBREL again', async () => {
+test('a repeated PUBREC gets another PUBREL', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const topic = name()
@@ -286,7 +286,7 @@ test('[MQTT-4.3.3-9] a PUBLISH that was refused by PUBREC may come again as a ne
   }
 })
 
-test('[MQTT-4.3.3-10] [v3:MQTT-4.3.3-2] a PUBLISH of QoS 2 that comes again before PUBREL is answered again and delivered once', async () => {
+test('[MQTT-4.3.3-10] [v3:MQTT-4.3.3-2] a QoS 2 PUBLISH repeated before PUBREL is acknowledged again and delivered once', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const topic = name()
@@ -308,7 +308,7 @@ test('[MQTT-4.3.3-10] [v3:MQTT-4.3.3-2] a PUBLISH of QoS 2 that comes again befo
   })
 })
 
-test('[MQTT-4.3.3-10] [MQTT-4.4.0-1] [fails:10] the same holds across a reconnect of the publisher; its PUBREL is known', async () => {
+test('[MQTT-4.3.3-10] [MQTT-4.4.0-1] [fails:10] a QoS 2 PUBLISH repeated after a reconnect is delivered once, and its PUBREL succeeds', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const subscriber = await h.subscriber(topic, 2, { version })
@@ -347,7 +347,7 @@ test('[MQTT-4.3.3-11] PUBREL is answered by PUBCOMP with its identifier', async 
   })
 })
 
-test('[MQTT-4.3.3-12] after PUBCOMP the identifier stands for a new message', async () => {
+test('[MQTT-4.3.3-12] after PUBCOMP, a reused identifier is a new message', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const topic = name()
@@ -361,7 +361,7 @@ test('[MQTT-4.3.3-12] after PUBCOMP the identifier stands for a new message', as
   })
 })
 
-/** Sends all of them at once and collects what arrives, in the order of arrival. */
+/** Sends `count` messages in one burst and returns them in arrival order. */
 async function flood(publisher: RawClient, subscriber: RawClient, topic: string, count: number): Promise<string[][]> {
   const { version } = publisher
   const limit = 100
@@ -441,7 +441,7 @@ test('[MQTT-4.6.0-4] [v3:MQTT-4.6.0-4] PUBRELs leave in the order of the PUBRECs
   })
 })
 
-test('[MQTT-4.6.0-1] [v3:MQTT-4.6.0-1] what is sent again comes in the order of its first sending, before what is new', async () => {
+test('[MQTT-4.6.0-1] [v3:MQTT-4.6.0-1] retransmissions keep their original order and precede new messages', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }

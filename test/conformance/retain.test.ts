@@ -1,4 +1,4 @@
-/** Retained messages: 3.3.1.3, 3.3.1.1 and their kin. */
+/** Section 3.3.1.3 and related rules: retained messages. */
 import { expect, test } from 'vitest'
 import type { RawClient } from './client.ts'
 import { elapse, inBoth, KEPT, name, RETAIN_AS_PUBLISHED, retainHandling, useBroker } from './harness.ts'
@@ -6,15 +6,17 @@ import * as wire from './wire.ts'
 
 const h = useBroker()
 
-/** What a new subscription to `filter` is sent: payloads by topic. Ends at a marker of its own. */
+/**
+ * Returns the retained messages that a new subscription to `filter` receives, using a marker message to detect the end.
+ */
 async function retained(version: 4 | 5, filter: string): Promise<string[]> {
   const client = await h.subscriber(filter, 2, { version })
   return await untilMarker(client)
 }
 
 /**
- * Payloads that come before a retained message which is asked for now: retained messages are sent in the order of the
- * subscriptions that ask for them.
+ * Subscribes to a retained marker and returns the payloads that arrive before it. This works because retained messages
+ * are sent in subscription order.
  */
 async function untilMarker(client: RawClient): Promise<string[]> {
   const marker = name('marker')
@@ -121,7 +123,7 @@ test('[MQTT-3.3.1-9] [MQTT-3.8.4-4] [v3:MQTT-3.8.4-3] [paho5:test_subscribe_opti
   })
 })
 
-test('[MQTT-3.3.1-10] [paho5:test_subscribe_options] retain handling 1 sends them to a subscription that is new', async () => {
+test('[MQTT-3.3.1-10] [paho5:test_subscribe_options] retain handling 1 sends retained messages only to a new subscription', async () => {
   for (const kept of [{}, KEPT]) {
     const topic = name()
     await (await h.connect()).publish(topic, 'kept', { qos: 1, retain: true })
@@ -135,7 +137,7 @@ test('[MQTT-3.3.1-10] [paho5:test_subscribe_options] retain handling 1 sends the
   }
 })
 
-test('[MQTT-3.3.1-11] [paho5:test_subscribe_options] retain handling 2 sends none', async () => {
+test('[MQTT-3.3.1-11] [paho5:test_subscribe_options] retain handling 2 sends no retained messages', async () => {
   for (const kept of [{}, KEPT]) {
     const topic = name()
     await (await h.connect()).publish(topic, 'kept', { qos: 1, retain: true })
@@ -174,7 +176,7 @@ test('[MQTT-3.3.1-13] [fails:11] [paho5:test_subscribe_options] with retain as p
   }
 })
 
-test('[MQTT-3.3.1-13] [fails:11] retain as published holds for what waited in the queue', async () => {
+test('[MQTT-3.3.1-13] [fails:11] retain as published also applies to queued messages', async () => {
   const topic = name()
   const fields = { clientId: name('c'), ...KEPT }
   await (await h.subscriber(topic, 1 | RETAIN_AS_PUBLISHED, fields)).disconnect()
@@ -245,7 +247,7 @@ test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] a retained message expires', async () => {
     const sentAtMs = Date.now()
     await publisher.publish(`${root}/short`, 'short', { qos: 1, retain: true, properties: { messageExpiry: 1 } })
     const found = await retained(5, `${root}/short`)
-    // With a slow disk its second is over before it is asked for, which tells nothing.
+    // On a slow disk the message may expire before the subscription, which proves nothing, so try again.
     return found.length === 0 && Date.now() - sentAtMs >= 1_000 ? early() : found
   }
   expect(await early()).toEqual(['short'])

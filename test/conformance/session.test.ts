@@ -5,7 +5,7 @@ import * as wire from './wire.ts'
 
 const h = useBroker({ set: ['tenants.q0.queueQos0=true', 'tenants.short.sessionExpirySecondsMax=2'] })
 
-test('[MQTT-3.1.2-4] [MQTT-3.1.4-4] [MQTT-3.2.2-2] [v3:MQTT-3.1.2-6] [v3:MQTT-3.1.4-3] [v3:MQTT-3.2.2-1] clean start ends the session of before: its subscriptions, its queue, its messages in flight', async () => {
+test('[MQTT-3.1.2-4] [MQTT-3.1.4-4] [MQTT-3.2.2-2] [v3:MQTT-3.1.2-6] [v3:MQTT-3.1.4-3] [v3:MQTT-3.2.2-1] clean start discards the previous session: subscriptions, queue and messages in flight', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }
@@ -69,13 +69,14 @@ test('[fails:9] session present after a takeover, and the queue goes to the newe
   })
 })
 
-test('[fails:9] [fails:18] of a burst of connections of one client id one is left, and it works', async () => {
+test('[fails:9] [fails:18] a burst of connections with one client id leaves exactly one working connection', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }
     await (await h.subscriber(topic, 1, fields)).disconnect()
     const burst = await Promise.all(Array.from({ length: 8 }, () => h.begin(fields)))
-    // Each of them is accepted or, where a later one came meanwhile, refused: 3.x by a close. An accepted one may be taken over.
+    // Each connection is accepted, or refused if a later one has arrived (MQTT 3.x by a close). An accepted one may be
+    // taken over.
     const closed = (error: Error) => (version === 5 ? Promise.reject(error) : null)
     const answers = await Promise.all(burst.map((client) => client.expect('connack').catch(closed)))
     const accepted = burst.filter((_, i) => answers[i]?.reasonCode === 0)
@@ -88,7 +89,7 @@ test('[fails:9] [fails:18] of a burst of connections of one client id one is lef
   })
 })
 
-test('[MQTT-3.1.2-23] [MQTT-4.5.0-1] [v3:MQTT-3.1.2-5] [v3:MQTT-4.5.0-1] [paho3:test_offline_message_queueing] [paho5:test_offline_message_queueing] messages of QoS 1 and 2 wait for a session without connection', async () => {
+test('[MQTT-3.1.2-23] [MQTT-4.5.0-1] [v3:MQTT-3.1.2-5] [v3:MQTT-4.5.0-1] [paho3:test_offline_message_queueing] [paho5:test_offline_message_queueing] QoS 1 and 2 messages are queued for an offline session', async () => {
   await inBoth(async (version) => {
     const root = name()
     const fields = { version, clientId: name('c'), ...KEPT }
@@ -102,7 +103,7 @@ test('[MQTT-3.1.2-23] [MQTT-4.5.0-1] [v3:MQTT-3.1.2-5] [v3:MQTT-4.5.0-1] [paho3:
   })
 })
 
-test('a setting keeps QoS 0 messages for sessions without connection too', async () => {
+test('a setting also queues QoS 0 messages for offline sessions', async () => {
   const topic = name()
   const fields = { username: 'q0/x', clientId: name('c'), ...KEPT }
   await (await h.subscriber(topic, 2, fields)).disconnect()
@@ -190,7 +191,7 @@ test('a session without expiry cannot be given one by DISCONNECT: 0x82', async (
   await client.expectError(0x82)
 })
 
-test('[MQTT-3.1.2-23] a session expiry over what the tenant allows is lowered, and the client is told', async () => {
+test('[MQTT-3.1.2-23] a session expiry above the tenant limit is lowered and announced in CONNACK', async () => {
   const client = await h.connect({ username: 'short/x', properties: { sessionExpiry: 1000 } })
   expect(client.connack.properties.sessionExpiry).toBe(2)
   const fits = await h.connect({ username: 'short/x', properties: { sessionExpiry: 2 } })

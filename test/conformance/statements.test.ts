@@ -1,4 +1,4 @@
-/** The table of statements is complete, and the README is in step with it. */
+/** Checks that every normative statement is covered and that docs/conformance.md is current. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { knownTags, listTests, render, tagsOf } from './coverage.ts'
@@ -13,21 +13,21 @@ test('every statement has a test or a reason, and not both', () => {
   expect(new Set(STATEMENTS.map(({ id }) => id)).size).toBe(STATEMENTS.length)
 })
 
-test('the numbers of MQTT 5.0 and MQTT 3.1.1 are all there', () => {
+test('all statements of MQTT 5.0 and MQTT 3.1.1 are listed', () => {
   const old = STATEMENTS.filter(({ id }) => id.startsWith('v3:'))
   expect({ five: STATEMENTS.length - old.length, three: old.length }).toEqual({ five: 251, three: 137 })
 })
 
-test('reasons are given to statements that exist', () => {
+test('every reason belongs to an existing statement', () => {
   const ids = new Set(STATEMENTS.map(({ id }) => id))
   expect(Object.keys(REASONS).filter((id) => !ids.has(id))).toEqual([])
 })
 
-test('what brokers most often fail, and the ground of the Paho suites, is covered', () => {
+test('the common broker mistakes and the Paho scenarios are covered', () => {
   expect([...knownTags()].filter((tag) => !tagged.has(tag) && !(tag in REASONS))).toEqual([])
 })
 
-test('titles name only what exists, once', () => {
+test('test titles are unique and use only known tags', () => {
   const known = knownTags()
   const brackets = tests.flatMap(({ title }) => [...title.matchAll(/\[([^\]]*)\]/g)].map(([, tag]) => tag!))
   expect(brackets.filter((tag) => !known.has(tag))).toEqual([])
@@ -35,6 +35,6 @@ test('titles name only what exists, once', () => {
   expect(titles.filter((title, index) => titles.indexOf(title) !== index)).toEqual([])
 })
 
-test('README.md is in step: run `npm run conformance:table`', () => {
-  expect(readFileSync(`${FOLDER}/README.md`, 'utf8')).toBe(render(tests))
+test('docs/conformance.md is current: run `npm run conformance:table`', () => {
+  expect(readFileSync('docs/conformance.md', 'utf8')).toBe(render(tests))
 })

@@ -8,18 +8,18 @@ export interface Statement {
   words: string
 }
 
-/** Statements that no test of a broker can prove, and why. */
+/** Statements that a broker test cannot check, with the reason. */
 export const REASONS: Readonly<Record<string, string>> = {
-  'MQTT-3.1.2-20': 'binds the client',
-  'MQTT-3.2.2-4': 'binds the client',
-  'MQTT-3.2.2-5': 'binds the client',
-  'MQTT-3.3.2-10': 'binds the client',
-  'MQTT-3.3.4-5': 'holds for a server that sends several copies; this one sends one, see MQTT-3.3.4-4',
-  'MQTT-3.3.4-8': 'binds the client',
-  'MQTT-4.5.0-2': 'binds the client',
-  'v3:MQTT-2.3.1-2': 'binds the client',
-  'v3:MQTT-3.1.2-23': 'binds the client',
-  'v3:MQTT-4.5.0-2': 'binds the client',
+  'MQTT-3.1.2-20': 'applies only to clients',
+  'MQTT-3.2.2-4': 'applies only to clients',
+  'MQTT-3.2.2-5': 'applies only to clients',
+  'MQTT-3.3.2-10': 'applies only to clients',
+  'MQTT-3.3.4-5': 'applies to servers that send several copies; FlockMQ sends one, see MQTT-3.3.4-4',
+  'MQTT-3.3.4-8': 'applies only to clients',
+  'MQTT-4.5.0-2': 'applies only to clients',
+  'v3:MQTT-2.3.1-2': 'applies only to clients',
+  'v3:MQTT-3.1.2-23': 'applies only to clients',
+  'v3:MQTT-4.5.0-2': 'applies only to clients',
 }
 
 const MQTT_5 = `
@@ -425,7 +425,7 @@ export const STATEMENTS: readonly Statement[] = `${MQTT_5}${MQTT_3}`
     return { id: line.slice(0, space), words: line.slice(space + 1) }
   })
 
-/** What brokers most often fail in runs of conformance suites and in issue threads. A test names its number. */
+/** Mistakes that are common in brokers. A test that covers one has the tag `fails:n`. */
 export const OFTEN_FAILED: readonly string[] = [
   'A second CONNECT, or a first packet that is no CONNECT',
   'A wrong protocol level: 3.1.1 answers 0x01, 5.0 answers 0x84',
@@ -436,7 +436,7 @@ export const OFTEN_FAILED: readonly string[] = [
   'QoS 1 and 2 with packet id 0 or none; QoS 0 with DUP',
   'Redelivery with DUP and the same packet id',
   'Session present after takeover and resume',
-  'QoS 2: PUBREL owed is sent again after a resume; expiry never deletes past PUBREC; PUBREL of a known id is not 0x92',
+  'QoS 2: a pending PUBREL is sent again after a resume; expiry never deletes past PUBREC; PUBREL of a known id is not 0x92',
   'The retain flag on new subscriptions and live messages; retain as published kept through the queue',
   'Overlapping subscriptions: highest QoS, all identifiers; no local',
   'Receive maximum exceeded: DISCONNECT 0x93',
@@ -445,7 +445,7 @@ export const OFTEN_FAILED: readonly string[] = [
   'Response topic, payload format, content type passed on unaltered, refused when invalid',
   'Authentication data without method: 0x82',
   'Takeover: DISCONNECT 0x8E to the old connection',
-  'Will at takeover when will delay 0, session expiry 0 or clean start',
+  'The will is sent at takeover if will delay or session expiry is 0, or with clean start',
   'Session expiry 0 ends at close; an elapsed session is not resumed',
   'DISCONNECT 0x04 keeps the will; PUBCOMP 0x92 for an unknown PUBREL; DUP is not passed on',
   'Retain unavailable: a will with retain is refused 0x9A',
@@ -453,10 +453,10 @@ export const OFTEN_FAILED: readonly string[] = [
   'Retained messages are not sent again at resume; CONNACK is always the first packet',
   'Announced keep-alive and receive maximum are the ones enforced',
   '$ topics do not match a leading wildcard',
-  'A SUBACK is a route: it does not come before the route is visible',
+  'SUBACK is not sent before the subscription is active',
 ]
 
-/** The tests of Eclipse Paho's interoperability suites, whose ground is covered here. */
+/** The tests of Eclipse Paho's interoperability suites whose scenarios this suite covers. */
 export const PAHO: Readonly<Record<'paho3' | 'paho5', readonly string[]>> = {
   paho3: [
     ...['testBasic', 'test_retained_messages', 'test_zero_length_clientid', 'test_offline_message_queueing'],

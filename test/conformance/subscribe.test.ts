@@ -160,7 +160,7 @@ test('[MQTT-3.8.4-7] [v3:MQTT-3.9.3-2] [paho3:test_subscribe_failure] [paho5:tes
   })
 })
 
-test('[MQTT-3.8.4-7] what a tenant does not offer fails with its own code', async () => {
+test('[MQTT-3.8.4-7] a subscription that needs a disabled feature fails with the specific reason code', async () => {
   const noShare = await h.connect({ username: 'noshare/x' })
   expect(noShare.connack.properties.sharedAvailable).toBe(0)
   expect(await noShare.subscribe('$share/g/a')).toBe(0x9e)
@@ -203,7 +203,7 @@ test('[MQTT-3.8.4-7] the granted QoS is at most what the broker supports', async
   expect(await client.subscribe(name(), 2)).toBe(1)
 })
 
-test('[fails:27] a SUBACK is a route: what is published after it arrives', async () => {
+test('[fails:27] every message published after SUBACK is delivered', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const publisher = await h.connect({ version })
@@ -266,7 +266,7 @@ test('[MQTT-3.10.4-2] [v3:MQTT-3.10.4-2] [paho3:test_unsubscribe] [paho5:test_un
   })
 })
 
-test('[MQTT-3.10.4-3] [v3:MQTT-3.10.4-3] what was sent before UNSUBSCRIBE is seen through', async () => {
+test('[MQTT-3.10.4-3] [v3:MQTT-3.10.4-3] deliveries that began before UNSUBSCRIBE are completed', async () => {
   await inBoth(async (version) => {
     for (const kept of [{}, KEPT]) {
       const topic = name()
@@ -284,7 +284,7 @@ test('[MQTT-3.10.4-3] [v3:MQTT-3.10.4-3] what was sent before UNSUBSCRIBE is see
   })
 })
 
-test('[MQTT-3.10.4-3] what was sent before UNSUBSCRIBE is sent again after a reconnect', async () => {
+test('[MQTT-3.10.4-3] unacknowledged messages from before UNSUBSCRIBE are resent after a reconnect', async () => {
   await inBoth(async (version) => {
     const topic = name()
     const fields = { version, clientId: name('c'), ...KEPT }

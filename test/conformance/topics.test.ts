@@ -33,7 +33,7 @@ async function matches(version: 4 | 5, filter: string, topics: readonly string[]
   }
 }
 
-test('[MQTT-4.7.1-1] [v3:MQTT-4.7.1-2] # is the last level, and fills it', async () => {
+test('[MQTT-4.7.1-1] [v3:MQTT-4.7.1-2] # must be the last level and occupy all of it', async () => {
   await inBoth(async (version) => {
     for (const filter of ['a#', '#a', '#/a', 'a/#/b', 'a/b#', 'a/##', '+#']) await refusesFilter(version, filter)
     const root = name()
@@ -43,7 +43,7 @@ test('[MQTT-4.7.1-1] [v3:MQTT-4.7.1-2] # is the last level, and fills it', async
   })
 })
 
-test('[MQTT-4.7.1-2] [v3:MQTT-4.7.1-3] + fills a level, at any place', async () => {
+test('[MQTT-4.7.1-2] [v3:MQTT-4.7.1-3] + must occupy a whole level, at any position', async () => {
   await inBoth(async (version) => {
     for (const filter of ['a+', '+a', 'a/+b', 'a/b+/c', '++', '+/a+']) await refusesFilter(version, filter)
     const root = name()
@@ -103,7 +103,7 @@ test('[MQTT-4.7.3-3] [v3:MQTT-4.7.3-3] topics and filters of up to 65,535 bytes 
   })
 })
 
-test('[MQTT-4.7.3-4] [v3:MQTT-4.7.3-4] names are compared as they are: no case, no composition, no slashes are changed', async () => {
+test('[MQTT-4.7.3-4] [v3:MQTT-4.7.3-4] topics are compared without normalizing case, Unicode or slashes', async () => {
   await inBoth(async (version) => {
     const root = name()
     // The second is the decomposed form of the first.
@@ -146,7 +146,7 @@ test('[MQTT-4.8.2-1] [MQTT-4.8.2-2] a shared filter has a name without wildcards
   })
 })
 
-/** Payloads of each member, once `count` messages have come to all of them together. */
+/** Waits until the members have received `count` messages in total, and returns each member's payloads. */
 async function spread(members: readonly RawClient[], count: number): Promise<string[][]> {
   const got: string[][] = members.map(() => [])
   const deadlineMs = Date.now() + 8_000
@@ -234,7 +234,7 @@ test('a message for a group carries the identifier and the retain flag that the 
   }
 })
 
-test('[MQTT-4.8.2-4] a message of QoS 2 under way to a member is completed with it when it comes back', async () => {
+test('[MQTT-4.8.2-4] a QoS 2 message in flight to a member is completed when that member reconnects', async () => {
   const topic = name()
   const fields = { clientId: name('c'), ...KEPT }
   const member = await h.subscriber(`$share/g/${topic}`, 2, fields)
@@ -258,9 +258,9 @@ test('[MQTT-4.8.2-4] a message of QoS 2 under way to a member is completed with 
   await other.expectSilence()
 })
 
-test('[MQTT-4.8.2-5] a message of QoS 2 under way to a member whose session ends goes to no other', async () => {
+test('[MQTT-4.8.2-5] a QoS 2 message in flight to a member whose session ends goes to no other member', async () => {
   const topic = name()
-  // With room for one message each, two messages go to two members.
+  // With a receive maximum of 1, two messages go to two different members.
   const fields = { clean: false, properties: { sessionExpiry: 60, receiveMaximum: 1 } }
   const member = await h.subscriber(`$share/g/${topic}`, 2, fields)
   const other = await h.subscriber(`$share/g/${topic}`, 2, fields)
@@ -295,7 +295,7 @@ test('[MQTT-4.8.2-6] a message that a member refuses goes to no other', async ()
   }
 })
 
-test('a group without a member connected keeps what is published for persistent ones', async () => {
+test('a group queues messages while all its persistent members are offline', async () => {
   const topic = name()
   const fields = { clientId: name('c'), ...KEPT }
   await (await h.subscriber(`$share/g/${topic}`, 1, fields)).disconnect()

@@ -6,7 +6,7 @@ import * as wire from './wire.ts'
 
 const h = useBroker()
 
-/** Proves that nothing came to `topic`: a marker by the same way is the next. */
+/** Proves that nothing was published to `topic`, by checking that a marker message arrives next. */
 async function expectNothing(subscriber: RawClient, topic: string): Promise<void> {
   await (await h.connect()).publish(topic, 'marker', { qos: 1 })
   await subscriber.receive({ payload: 'marker' })
@@ -175,7 +175,7 @@ test.concurrent('[MQTT-3.1.3-9] [MQTT-3.1.2-8] a will is not sent where its sess
   await expectNothing(subscriber, topic)
 })
 
-test('[fails:19] at takeover the will is sent unless the session goes on and the will has a delay', async () => {
+test('[fails:19] at takeover the will is sent, unless the session is resumed and the will has a delay', async () => {
   const cases = [
     { session: 60, delay: 0, clean: false, sent: true },
     { session: 60, delay: 60, clean: false, sent: false },

@@ -1,8 +1,8 @@
 /**
- * MQTT bytes by hand, for the conformance suite: builders whose every field can be overridden, so that they make
- * malformed packets as well, and a strict decoder of what a server may send.
+ * An independent MQTT codec for the conformance suite. Every field of the builders can be overridden to make malformed
+ * packets, and the decoder strictly validates what a server sends.
  *
- * Nothing here comes from `src`: a mistake of the broker's codec must not be repeated by its judge.
+ * It imports nothing from `src`, so that it cannot share a bug with the broker's codec.
  */
 
 export type Version = 3 | 4 | 5
@@ -57,7 +57,7 @@ export type Properties = {
     | undefined
 } & { raw?: Buffer }
 
-/** Properties as they came; `subscriptionId` and `user` are lists, binaries are text in latin1. */
+/** Received properties. `subscriptionId` and `user` are lists, and binary data is latin1 text. */
 export interface ReceivedProperties {
   [name: string]: number | string | (number | [string, string])[]
 }
@@ -142,7 +142,7 @@ export interface ConnectFields {
   first?: number
   name?: string | Buffer
   level?: number
-  /** The connect flags, where they shall not follow from the other fields. */
+  /** Overrides the connect flags, which are otherwise derived from the other fields. */
   flags?: number
   clean?: boolean
   keepAlive?: number
@@ -204,7 +204,7 @@ export function publish(fields: PublishFields): Buffer {
 const ACKS = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 } as const
 export type AckName = keyof typeof ACKS
 
-/** An acknowledgement: without code and properties its two-byte form. */
+/** Builds an acknowledgement, in its two-byte form if there is no code and no properties. */
 export function ack(name: AckName, packetId: number, code?: number, values?: Properties): Buffer {
   const parts = [u16(packetId)]
   if (code !== undefined) parts.push(u8(code))
@@ -247,7 +247,7 @@ export function unsubscribe(fields: UnsubscribeFields): Buffer {
 
 export const PINGREQ: Buffer = hex('c0 00')
 
-/** Without a code its two-byte form. */
+/** Builds a DISCONNECT, in its two-byte form if there is no code. */
 export function disconnect(code?: number, values?: Properties): Buffer {
   if (code === undefined) return packet(0xe0)
   return values === undefined ? packet(0xe0, u8(code)) : packet(0xe0, u8(code), properties(values))
@@ -279,7 +279,7 @@ const NAMES = [
 ] as const
 export type PacketName = (typeof NAMES)[number]
 
-/** What a server sent. Fields that a packet has not are absent. */
+/** A packet from the server. Fields that its type does not have are absent. */
 export interface Received {
   type: PacketName
   /** Bytes of the whole packet. */
@@ -301,7 +301,7 @@ const PROPERTIES_BY_ID = new Map<number, [PropertyName, Wire]>(
 )
 
 const REASONED: readonly PropertyName[] = ['reasonString', 'user']
-/** What a server may put into which packet (MQTT 5.0 table 2-4). */
+/** The properties that a server may send in each packet (MQTT 5.0 table 2-4). */
 const ALLOWED: Readonly<Record<string, readonly PropertyName[]>> = {
   connack: [
     ...['sessionExpiry', 'receiveMaximum', 'maximumQos', 'retainAvailable', 'maximumPacketSize'],
@@ -392,7 +392,7 @@ function check(holds: boolean, message: string): asserts holds {
   if (!holds) throw new Error(`The broker broke the protocol: ${message}`)
 }
 
-/** Bytes of the first whole packet in `bytes`; 0 where more must come. */
+/** Returns the size of the first packet in `bytes`, or 0 if it is incomplete. */
 export function packetLength(bytes: Buffer): number {
   let value = 0
   for (let i = 0; i < 4; i++) {

@@ -1,8 +1,8 @@
-/** A mistake that somebody might make: one line of `src`, and the test of this suite that must notice. */
+/** A planted one-line bug in `src`, and the conformance test that must catch it. */
 export interface Mutation {
-  /** From `src` on. */
+  /** Path relative to `src`. */
   file: string
-  /** The whole line without its indentation: it stands once in the file. */
+  /** The whole original line without indentation. It must occur exactly once in the file. */
   before: string
   after: string
   /** Title of the test, without its tags. */
@@ -88,7 +88,7 @@ const CODEC: readonly Mutation[] = [
     file: 'mqtt/codec/encode.ts',
     before: 'if (full.length <= packetBytesMax) return full',
     after: 'if (full.length <= packetBytesMax + 20) return full',
-    caughtBy: 'a CONNACK leaves its reason string out rather than be too large',
+    caughtBy: 'CONNACK omits its reason string to fit the maximum packet size',
   },
   {
     file: 'mqtt/codec/frame.ts',
@@ -100,14 +100,15 @@ const CODEC: readonly Mutation[] = [
     file: 'base/topic.ts',
     before: 'if (i < last && (code === HASH || filter.charCodeAt(i + 1) !== SLASH)) return false',
     after: 'if (i < last && filter.charCodeAt(i + 1) !== SLASH) return false',
-    caughtBy: '# is the last level, and fills it',
+    caughtBy: '# must be the last level and occupy all of it',
   },
 ]
 
 const SESSION: readonly Mutation[] = [
   {
     file: 'mqtt/session/session.ts',
-    before: "if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'A second CONNECT') // [MQTT-3.1.0-2]",
+    before:
+      "if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice') // [MQTT-3.1.0-2]",
     after: "if (this.state === 'open') return",
     caughtBy: 'a second CONNECT ends the connection',
   },
@@ -127,7 +128,7 @@ const SESSION: readonly Mutation[] = [
     file: 'mqtt/session/subscriptions.ts',
     before: 'return retainHandling === 0 || (retainHandling === 1 && fresh) // [MQTT-3.3.1-9], [-10], [-11]',
     after: 'return retainHandling < 2',
-    caughtBy: 'retain handling 1 sends them to a subscription that is new',
+    caughtBy: 'retain handling 1 sends retained messages only to a new subscription',
   },
   {
     file: 'mqtt/session/session.ts',
@@ -159,7 +160,7 @@ const SESSION: readonly Mutation[] = [
     file: 'mqtt/session/negotiate.ts',
     before: 'if (agreement.assigned) properties.assignedClientIdentifier = agreement.clientId',
     after: 'if (!agreement.cleanStart) properties.assignedClientIdentifier = agreement.clientId',
-    caughtBy: 'an empty client id becomes a unique one, which 5.0 is told',
+    caughtBy: 'an empty client id is replaced by a unique one, which MQTT 5.0 gets in CONNACK',
   },
   {
     file: 'mqtt/session/negotiate.ts',
@@ -199,7 +200,7 @@ const OUTBOUND: readonly Mutation[] = [
     before: "if (size > options.clientPacketBytesMax) return options.dropped(1, 'too-large', publication.topic, qos)",
     after:
       "if (size > options.clientPacketBytesMax + 100) return options.dropped(1, 'too-large', publication.topic, qos)",
-    caughtBy: 'a message that is too large for a client is left out, whole',
+    caughtBy: 'a message that is too large for a client is dropped, not truncated',
   },
   {
     file: 'mqtt/session/outbound.ts',
@@ -217,7 +218,7 @@ const OUTBOUND: readonly Mutation[] = [
     file: 'mqtt/session/outbound.ts',
     before: 'out.dup = dup',
     after: 'out.dup = false',
-    caughtBy: 'what was not acknowledged is sent again after a reconnect, with its identifier and DUP',
+    caughtBy: 'unacknowledged messages are resent after a reconnect, with their identifier and DUP',
   },
   {
     file: 'mqtt/session/outbound.ts',
@@ -236,15 +237,15 @@ const OUTBOUND: readonly Mutation[] = [
 const INBOUND: readonly Mutation[] = [
   {
     file: 'mqtt/inbound/inbound.ts',
-    before: 'if (!heavy && (underWay < this.#underWayMax || this.#recorded.has(view.packetId))) return false',
-    after: 'if (!heavy && (underWay <= this.#underWayMax || this.#recorded.has(view.packetId))) return false',
+    before: 'if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
+    after: 'if (!heavy && (inFlight <= this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
     caughtBy: 'more publishes than the receive maximum end the connection with 0x93',
   },
   {
     file: 'mqtt/inbound/inbound.ts',
     before: 'this.received.add(packetId)',
     after: 'this.received.delete(packetId)',
-    caughtBy: 'a PUBLISH of QoS 2 that comes again before PUBREL is answered again and delivered once',
+    caughtBy: 'a QoS 2 PUBLISH repeated before PUBREL is acknowledged again and delivered once',
   },
   {
     file: 'mqtt/inbound/inbound.ts',
@@ -254,8 +255,8 @@ const INBOUND: readonly Mutation[] = [
   },
   {
     file: 'mqtt/connection/connection.ts',
-    before: 'const known = this.#intake!.released(packetId)',
-    after: 'const known = this.#intake!.released(packetId) || true',
+    before: 'const known = this.#inbound!.released(packetId)',
+    after: 'const known = this.#inbound!.released(packetId) || true',
     caughtBy: 'acks of unknown identifiers: PUBREL is answered by PUBCOMP and PUBREC by PUBREL, with 0x92',
   },
   {
@@ -270,7 +271,7 @@ const INBOUND: readonly Mutation[] = [
       "if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }",
     after:
       "if (known?.refused === null) return { type: 'number', number: known.number, repeated: false, floor: floorOf(numbers) }",
-    caughtBy: 'the same holds across a reconnect of the publisher; its PUBREL is known',
+    caughtBy: 'a QoS 2 PUBLISH repeated after a reconnect is delivered once, and its PUBREL succeeds',
   },
 ]
 
@@ -325,13 +326,13 @@ const ROUTING: readonly Mutation[] = [
     file: 'mqtt/routing/deliver.ts',
     before: 'if (target.noLocal && target.subscriber.clientId === publication.publisher) {',
     after: "if (target.noLocal && target.subscriber.clientId === '') {",
-    caughtBy: 'no local: an own message comes only by subscriptions without it',
+    caughtBy: 'a client gets its own message only through subscriptions without No Local',
   },
   {
     file: 'mqtt/routing/router.ts',
     before: 'retain: publication.retain && retainAsPublished,',
     after: 'retain: retainAsPublished,',
-    caughtBy: 'retain as published holds for what waited in the queue',
+    caughtBy: 'retain as published also applies to queued messages',
   },
   {
     file: 'dist/match/trie.ts',
@@ -358,7 +359,7 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     file: 'inbox/store/will.ts',
     before: "return cleanStart || delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'discard'",
     after: "return delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'discard'",
-    caughtBy: 'at takeover the will is sent unless the session goes on and the will has a delay',
+    caughtBy: 'at takeover the will is sent, unless the session is resumed and the will has a delay',
   },
   {
     file: 'inbox/store/will.ts',
@@ -368,8 +369,8 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
   },
   {
     file: 'inbox/store/session.ts',
-    before: "const moment = command.discardWill ? 'disconnected' : 'lost'",
-    after: "const moment = 'lost'",
+    before: "const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'",
+    after: "const moment = command.abandoned ? 'abandoned' : 'lost'",
     caughtBy: 'DISCONNECT with 0x00 discards the will',
   },
   {
@@ -382,7 +383,7 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     file: 'inbox/store/session.ts',
     before: 'return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs',
     after: 'return session.expirySeconds === 0 || sessionEndMs(session) <= nowMs',
-    caughtBy: 'clean start ends the session of before: its subscriptions, its queue, its messages in flight',
+    caughtBy: 'clean start discards the previous session: subscriptions, queue and messages in flight',
   },
   {
     file: 'inbox/store/session.ts',
@@ -394,34 +395,36 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     file: 'base/message.ts',
     before: 'const left = message.expirySeconds - Math.max(0, waited)',
     after: 'const left = message.expirySeconds - Math.min(0, waited)',
-    caughtBy: 'a message that waited too long is not delivered; others say how long they may still wait',
+    caughtBy: 'an expired message is not delivered, and others carry their remaining expiry interval',
   },
 ]
 
 const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
   {
     file: 'mqtt/connection/local-clients.ts',
-    before: 'return before === who ? null : before.takeOver()',
-    after: 'return before !== who ? null : before.takeOver()',
+    before: 'return previous === connection ? null : previous.takeOver()',
+    after: 'return previous !== connection ? null : previous.takeOver()',
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {
     file: 'mqtt/connection/session-driver.ts',
-    before: "return this.leave(REASON.SESSION_TAKEN_OVER, 'Another connection took the session over')",
-    after: "return this.leave(REASON.ADMINISTRATIVE_ACTION, 'Another connection took the session over')",
+    before:
+      "return this.leave(REASON.SESSION_TAKEN_OVER, 'Session taken over by another connection with the same client id')",
+    after:
+      "return this.leave(REASON.ADMINISTRATIVE_ACTION, 'Session taken over by another connection with the same client id')",
     caughtBy: 'a second connection of a client id ends the first, with 0x8E',
   },
   {
     file: 'mqtt/subscriptions/transient-subscriptions.ts',
     before: 'return fits ? 0 : REASON.QUOTA_EXCEEDED',
     after: 'return 0',
-    caughtBy: 'what a tenant does not offer fails with its own code',
+    caughtBy: 'a subscription that needs a disabled feature fails with the specific reason code',
   },
   {
     file: 'inbox/store/queue.ts',
     before: 'if (tally.limits.dropNewest) return (opened !== null && cutLine(draft, opened, publisher)) || null',
     after: 'if (tally.limits.dropNewest && opened !== null) return cutLine(draft, opened, publisher) || null',
-    caughtBy: 'a full queue gives up the oldest message, or the newest, as its tenant wants it',
+    caughtBy: 'a full queue drops the oldest or the newest message, as the tenant has configured',
   },
   {
     file: 'mqtt/listener/ws-frames.ts',

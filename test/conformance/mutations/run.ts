@@ -1,6 +1,6 @@
 /**
- * Tries every mutation of the list in a copy of the checkout, never in place: `npm run conformance:mutations`, which
- * takes some minutes. A mutation that its test does not notice survives, and fails here. `-t` picks some of them.
+ * Applies each mutation to a copy of the checkout and fails if its test does not catch it. Run it with `npm run
+ * conformance:mutations`, which takes several minutes. `-t` selects mutations.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { listTests, plainTitle } from '../coverage.ts'
 import { MUTATIONS, type Mutation } from './list.ts'
 
-/** How long the client of a mutated run waits for an answer: such a run mostly waits in vain. */
+/** A shorter response timeout for mutated runs, in which the response often never comes. */
 const ANSWER_MS = '3000'
 
 const folder = mkdtempSync('/tmp/flockmq-mutations-')
@@ -20,7 +20,7 @@ interface Report {
   testResults: { assertionResults: { title: string; status: string }[] }[]
 }
 
-/** Runs tests in the copy; gives the status of each title that ran. */
+/** Runs tests in the copy and returns the status of each title. */
 async function run(filter: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Map<string, string>> {
   const output = join(folder, 'report.json')
   rmSync(output, { force: true })
@@ -35,7 +35,7 @@ async function run(filter: readonly string[], environment: NodeJS.ProcessEnv = {
   return new Map(results.map(({ title, status }) => [plainTitle(title), status]))
 }
 
-/** Status of the one test; `broken` where its file does not even load. */
+/** Returns the status of one test, or `broken` if its file does not load. */
 async function statusOf(title: string): Promise<string> {
   const { file, title: full } = tests.get(title)!
   const pattern = full.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')
@@ -64,7 +64,7 @@ beforeAll(() => {
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-test('without a mutation all of them pass', async () => {
+test('all named tests pass without a mutation', async () => {
   const statuses = await run(['test/conformance', '--exclude=**/mutations/**'])
   const titles = [...new Set(MUTATIONS.map(({ caughtBy }) => caughtBy))]
   expect(titles.filter((title) => statuses.get(title) !== 'passed')).toEqual([])

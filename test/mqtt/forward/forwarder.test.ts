@@ -273,7 +273,7 @@ describe('a node that is', () => {
     )
     const refused = a.publish('t/1', 'x', { qos: 1 })
     nodes.run(11_000)
-    expect(refused).toEqual(['Cannot send to node "n5": its address is not known; send again later'])
+    expect(refused).toEqual(['Cannot send to node "n5": its address is not known yet; try again later'])
   })
 })
 

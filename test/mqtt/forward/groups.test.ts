@@ -320,7 +320,7 @@ test('too many under way are refused', () => {
   const member = b.join('g', 't/1', 'b')
   const told = Array.from({ length: 15 }, () => a.publish('t/1', 'x', { qos: 1 })[0])
   expect(told.filter((text) => text === 'ok 1')).toHaveLength(10)
-  expect(told.at(-1)).toContain('too much is under way')
+  expect(told.at(-1)).toContain('too many messages are pending')
   nodes.run(100)
   expect(member.delivered).toHaveLength(10)
   expect(a.publish('t/1', 'x', { qos: 1 })).toEqual(['ok 1'])

@@ -113,7 +113,7 @@ test('what waits is bounded in bytes and in time, and is refused beyond', () => 
   link.buffered = 20_000
   send(1, 10_000)
   send(1, 100)
-  expect(told).toEqual(['Cannot send to node "n2": too much waits for it; send again later'])
+  expect(told).toEqual(['Cannot send to node "n2": its send buffer is full; try again later'])
   link.ms = 500
   broker.tick(999)
   expect(told).toHaveLength(1)

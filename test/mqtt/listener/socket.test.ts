@@ -450,7 +450,7 @@ describe('unix', () => {
       code: 'CONFIG_INVALID',
     })
     await expect(open({ type: 'unix', path: join(folder, 'x'.repeat(108)) })).rejects.toThrow('longer than 107 bytes')
-    await expect(open({ type: 'unix' })).rejects.toThrow('path: is needed')
+    await expect(open({ type: 'unix' })).rejects.toThrow('path: is required')
   })
 })
 

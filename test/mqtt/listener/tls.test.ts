@@ -308,7 +308,7 @@ describe('certificates', () => {
     const logger = { ...listenerContext().logger, warn: (_: object, message: string) => warnings.push(message) }
     const clock: Clock = { ...systemClock, now: () => systemClock.now() + 3 * 86_400_000 }
     const { listener } = await open({ type: 'tls', tls: { ...NO_TLS, ...server } }, { logger, clock })
-    expect(warnings).toEqual(['The certificate has ended, and clients refuse it: replace its files'])
+    expect(warnings).toEqual(['The certificate has expired, so clients will reject it: replace its files'])
     await listener.reloadCertificates()
     expect(warnings).toHaveLength(2)
   })
@@ -327,7 +327,7 @@ describe('certificates', () => {
   })
 
   test.each([
-    ['no cert', { ...SERVER, cert: null }, 'tls.cert: is needed'],
+    ['no cert', { ...SERVER, cert: null }, 'tls.cert: is required'],
     ['missing file', { ...SERVER, key: '/nowhere/key.pem' }, 'tls.key: cannot read "/nowhere/key.pem": ENOENT'],
     ['not a certificate', { ...SERVER, cert: import.meta.filename }, 'holds no PEM certificate'],
     ['not a key', { ...SERVER, key: import.meta.filename }, 'holds no PEM private key'],

@@ -450,9 +450,9 @@ describe('a message for more than its tenant allows', () => {
   const entry = () => entryOf({ inboxes: ['a', 'b', 'c'].map((name) => inboxOf(name)), groups })
 
   test.each([
-    [{ queueFanoutMax: 2 }, /it is for 3 queues, and queueFanoutMax is 2/],
-    [{ queueFanoutBytesMax: 14 }, /it is for 15 bytes of queues/],
-    [{ groupFanoutMax: 1 }, /it is for 2 groups/],
+    [{ queueFanoutMax: 2 }, /fan-out to 3 queues exceeds queueFanoutMax \(2\)/],
+    [{ queueFanoutBytesMax: 14 }, /fan-out to 15 queued bytes/],
+    [{ groupFanoutMax: 1 }, /fan-out to 2 groups/],
   ])('is queued nowhere, and its publisher told: %j', (settings, reason) => {
     const parts = setup(settings)
     expect(publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))).toEqual([expect.stringMatching(reason)])

@@ -62,6 +62,6 @@ describe('order of acknowledgements', () => {
     const order = new AckOrder(() => {})
     const ticket = order.open(PUBACK, 1)
     order.settle(ticket, 0)
-    expect(() => order.settle(ticket, 0)).toThrow('settled once')
+    expect(() => order.settle(ticket, 0)).toThrow('settled only once')
   })
 })

@@ -253,7 +253,7 @@ describe('the processes', () => {
     await until(() => listener.counters.handshaking === 1)
     process.kill(offload.processes[0]!.pid, 'SIGKILL')
     await until(() => client.closed && node.closed !== undefined)
-    expect([node.closed?.message, ...errors()]).toEqual(Array(2).fill('It ended with SIGKILL'))
+    expect([node.closed?.message, ...errors()]).toEqual(Array(2).fill('The process exited with SIGKILL'))
     expect([context.admission.open, listener.counters.handshaking]).toEqual([0, 0])
     await join()
     expect(offload.processes).toEqual([])
@@ -275,7 +275,7 @@ describe('the processes', () => {
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 5, open: 1 })
     manual.advance(5_000)
     await until(() => !lives(pid) && [client, ...waiting].every(({ closed }) => closed))
-    expect([errors(), listener.counters.open]).toEqual([['It does not answer'], 0])
+    expect([errors(), listener.counters.open]).toEqual([['The process does not respond to pings'], 0])
   })
 
   test('one tells its memory, and ends a minute after its last client', async () => {
