@@ -7,7 +7,8 @@ const SEED = Number(process.env.SEED ?? 1)
 const RUN_MS_MAX = 240_000
 
 /**
- * Each node is left alone by two that stand still, and killed when they go on: what it answered meanwhile, they never get.
+ * For each node: pause the other two, then kill the node as they resume, so that they never receive what it
+ * acknowledged meanwhile.
  */
 const ALONE: Round = [0, 1, 2].flatMap((node): Round => {
   const atMs = 1_000 + node * 5_500
@@ -27,7 +28,7 @@ function run(set: readonly string[]): Promise<ChaosReport> {
   return chaos({ ...options, without: [], plan: [ALONE] }, () => {})
 }
 
-test(`nodes that are alone, and then die, lose nothing that was acknowledged, seed ${SEED}`, {
+test(`a node that is isolated and then killed loses no acknowledged message, seed ${SEED}`, {
   timeout: RUN_MS_MAX,
 }, async () => {
   const { findings, counts, rounds } = await run([])
@@ -36,7 +37,7 @@ test(`nodes that are alone, and then die, lose nothing that was acknowledged, se
   expect(counts.acknowledged).toBeGreaterThan(20)
 })
 
-test('a broker that acknowledges before a majority has it is caught', { timeout: RUN_MS_MAX }, async () => {
+test('a broker that acknowledges before a majority has the message is caught', { timeout: RUN_MS_MAX }, async () => {
   const { findings } = await run(['tenants.default.durability=none'])
   expect(findings.map(({ kind }) => kind)).toContain('lost')
 })

@@ -37,7 +37,7 @@ function judged(given: History, overheard: Overheard[] = [], without: CheckName[
     .map(({ kind, detail }) => `${kind} ${detail.split(/[, ]/, 1)}`)
 }
 
-test('what is acknowledged and never came is lost, unless nobody wants to know', () => {
+test('an acknowledged message that never arrives is reported as lost, unless that check is disabled', () => {
   const given = history()
   given.publishes.push(publish('p-1'), publish('p-2'))
   given.deliveries.push(delivery('p-2'))
@@ -45,7 +45,7 @@ test('what is acknowledged and never came is lost, unless nobody wants to know',
   expect(judged({ ...given }, [], ['lost'])).toEqual([])
 })
 
-test('a will that is due and does not come, comes twice, or comes although its client said good-bye', () => {
+test('a will is reported if it is missing, duplicated, or published after a DISCONNECT', () => {
   const given = history()
   given.publishes.push(publish('mortal1-1'), publish('mortal1-2'), publish('mortal1-3', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-2'), delivery('mortal1-2', { packetId: 2 }), delivery('mortal1-3'))
@@ -74,7 +74,7 @@ test.each([
   expect(judge.round([], NOBODY)).toHaveLength(findings)
 })
 
-test('an older connection gets nothing that was sent after the CONNACK of a newer one', () => {
+test('an older connection must receive nothing that was sent after the CONNACK of a newer one', () => {
   const given = history()
   given.publishes.push(publish('p-1', { sentMs: 90 }), publish('p-2', { sentMs: 110 }))
   given.deliveries.push(delivery('p-1'), delivery('p-2', { packetId: 2 }))
@@ -87,7 +87,7 @@ describe('an overtaken message is out of order', () => {
   const first = { node: 'n1', dialledMs: 0, acceptedMs: 10 }
   const moved = { node: 'n2', dialledMs: 9_000, acceptedMs: 9_100 }
 
-  /** What is found where the first message comes last, the other one having been sent over that connection. */
+  /** Returns the findings when the first message arrives last and the second one was sent over the connection `way`. */
   function found(way: typeof first, dueMs?: number, ways = [first], outcome: Publish['outcome'] = 'ok'): string[] {
     const given = history()
     if (dueMs !== undefined) given.sessions[0]!.dueMs = dueMs
@@ -100,21 +100,21 @@ describe('an overtaken message is out of order', () => {
     return new Judge(given, [], logbook).round([], NOBODY).map(({ kind, detail }) => `${kind} ${detail}`)
   }
 
-  test('within a node, and where its publisher moved while all was well', () => {
+  test('on one node, and if its publisher moved while there was no fault', () => {
     expect(found({ ...first, dialledMs: 500, acceptedMs: 3_000 }, 0)).toHaveLength(1)
     expect(found(moved, 0)).toEqual([
       expect.stringMatching(/^order p-1 .* came after p-2 .* came to n3 at 12000 ms; meanwhile: cut n1>n3/),
     ])
   })
 
-  test('but not where the new node waited as long as it does, or may not have known of the old connection', () => {
+  test('but not if the new node waited its full timeout, or may not have known of the old connection', () => {
     expect(found({ ...moved, acceptedMs: 10_600 }, 0)).toEqual([])
-    // Sent again over another node, whose copy was overtaken.
+    // The message was resent through another node, and that copy was overtaken.
     expect(found({ ...first, dialledMs: 9_000, acceptedMs: 10_600 }, 0, [first, moved])).toEqual([])
     expect(found({ ...moved, dialledMs: 1_000, acceptedMs: 1_010 }, 0)).toEqual([])
   })
 
-  test('in a persistent session whatever happened, unless it was refused and its publisher has moved on', () => {
+  test('in a persistent session under any fault, unless it was refused and its publisher has moved', () => {
     const waited = { ...moved, acceptedMs: 10_600 }
     expect(found(waited)).toHaveLength(1)
     expect(found(waited, undefined, [first], 'failed')).toEqual([])
@@ -123,7 +123,7 @@ describe('an overtaken message is out of order', () => {
   })
 })
 
-test('a round is judged together with the one before, and each finding is told once', () => {
+test('a round is checked together with the previous one, and each finding is reported once', () => {
   const given = history()
   const judge = new Judge(given, [])
   given.publishes.push(publish('p-1'), publish('p-2'))
@@ -137,7 +137,7 @@ test('a round is judged together with the one before, and each finding is told o
   expect(judge.counts).toMatchObject({ publishes: 2, acknowledged: 2, deliveries: 2 })
 })
 
-test('accounts of connections that are over are forgotten with their last delivery', () => {
+test('the records of closed connections are dropped with their last delivery', () => {
   const given = history()
   given.sessions.push({ name: 's/1', filter: '#', sinceMs: 0, dueMs: Number.POSITIVE_INFINITY })
   given.publishes.push(publish('p-1'))
@@ -150,7 +150,7 @@ test('accounts of connections that are over are forgotten with their last delive
   }
 })
 
-test('a seed decides what goes wrong in each round', () => {
+test('the seed decides the faults of each round', () => {
   const options = { nodes: 3, ms: 60_000, powers: { cuts: true, slows: true } }
   expect(planRound(7, 2, options)).toEqual(planRound(7, 2, options))
   expect(planRound(7, 2, options)).not.toEqual(planRound(7, 3, options))

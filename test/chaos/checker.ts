@@ -4,7 +4,10 @@ import { Logbook } from './fault-log.ts'
 import { nodeName } from './plan.ts'
 import { describeOvertaken, mayOvertake } from './reordering.ts'
 
-/** The broker waits longer than this for a quorum, and the client longer for the broker, before either gives up. */
+/**
+ * A close within this time was not a timeout: the broker waits longer for a quorum, and the client longer for the
+ * broker.
+ */
 const WITHDRAWAL_MS_MAX = 1_500
 
 export const checkNames = [
@@ -28,10 +31,16 @@ export const checkNames = [
 export type CheckName = (typeof checkNames)[number]
 
 /**
- * What an account of clients does not show by itself. `owners`: two connections of one client id at a time. `routes`: a
- * route whose subscriber has gone. `wills`: fired although its client said good-bye. `suback`: accepted after a SUBACK,
- * and not delivered. `stuck`: a client that gets no answer though nothing fails. `unhealed`: nodes that do not find
- * together. `crash`: a process that ended by itself. `damage`: what `flockmq check` finds.
+ * A violation. These kinds are in addition to those of the durability checker:
+ *
+ * - `owners`: two connections of one client id were active at the same time.
+ * - `routes`: a route outlived its subscriber.
+ * - `wills`: a will was missing, duplicated, or published after DISCONNECT.
+ * - `suback`: a publish accepted after a SUBACK was not delivered.
+ * - `stuck`: a client got no response although no fault was active.
+ * - `unhealed`: the cluster did not recover.
+ * - `crash`: a process exited unexpectedly.
+ * - `damage`: `flockmq check` found corruption.
  */
 export interface Finding {
   kind: CheckName
@@ -40,8 +49,8 @@ export interface Finding {
 }
 
 /**
- * Judges round after round what clients saw. A round is judged together with the one before, since a message may be
- * repeated late; what was found is told once.
+ * Checks what the clients saw, round by round. Each round is checked together with the previous one, because a
+ * duplicate may arrive late. Each finding is reported once.
  */
 export class Judge {
   readonly #history: History
@@ -49,11 +58,11 @@ export class Judge {
   readonly #logbook: Logbook
   readonly #told = new Set<string>()
   readonly #cancelled = new Set<string>()
-  /** Messages that a publisher on its way to another node could not have waited for. */
+  /** Excused reorderings: messages that arrived late after their publisher moved to another node. */
   readonly #late = { lateAfterMove: new Set<string>(), lateAfterRefusal: new Set<string>() }
-  /** How many of each array belong to the round before. */
+  /** How many elements of each array belong to the previous round. */
   #before = { publishes: 0, deliveries: 0 }
-  /** All that was found. */
+  /** All findings so far. */
   readonly findings: Finding[] = []
   readonly counts = {
     publishes: 0,
@@ -84,7 +93,7 @@ export class Judge {
     this.findings.push({ kind, session, detail })
   }
 
-  /** Wills that must not come any more. */
+  /** Marks wills that must no longer be published. */
   cancel(ids: Iterable<string>): void {
     for (const id of ids) this.#cancelled.add(id)
   }
@@ -99,7 +108,7 @@ export class Judge {
     if (certain) this.#cancelled.add(id)
   }
 
-  /** Judges what there is, and forgets what is older than this round. Gives what is new. */
+  /** Checks the history and drops everything older than this round. Returns the new findings. */
   round(overheard: Overheard[], isGone: (session: string) => boolean): Finding[] {
     const already = this.findings.length
     const history = this.#history
@@ -107,7 +116,7 @@ export class Judge {
     const published = new Map(history.publishes.map((publish) => [publish.id, publish]))
     for (const each of overheard.splice(0)) this.#overheard(each, published)
     for (const { id, session } of history.deliveries) {
-      if (this.#cancelled.has(id)) this.tell('wills', session, `${id} fired, its client had said good-bye`)
+      if (this.#cancelled.has(id)) this.tell('wills', session, `${id} fired after its client had sent DISCONNECT`)
     }
     this.#count()
     this.#forget(isGone)
@@ -166,8 +175,8 @@ export class Judge {
   }
 }
 
-/** What the checker finds, by the names of this one. */
+/** Maps a violation of the durability checker to the name of a check here. */
 function kindOf({ kind, detail }: Violation): CheckName {
-  // Wills are published by nobody else.
+  // The "mortal" clients publish only wills.
   return (kind === 'lost' || kind === 'doubled') && detail.startsWith('mortal') ? 'wills' : kind
 }

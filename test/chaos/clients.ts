@@ -3,11 +3,11 @@ import type { Publish, Session } from '../durability/checker.ts'
 import { idOf, Peer, type PeerOptions, payloadOf } from '../durability/peer.ts'
 import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
 
-/** A message on a connection that its client had left before for another one. */
+/** A message that arrived on a connection that its client had already replaced. */
 export interface Overheard {
   session: string
   id: string
-  /** CONNACK of the connection that counts. */
+  /** The time of the newer connection's CONNACK. */
   sinceMs: number
   atMs: number
 }
@@ -16,7 +16,7 @@ export interface ListenerOptions extends SubscriberOptions {
   overheard: Overheard[]
 }
 
-/** A persistent session that changes nodes, and at times leaves a connection open behind it. */
+/** A persistent subscriber that moves between nodes and sometimes leaves its old connection open. */
 export class Listener extends Subscriber {
   readonly #overheard: Overheard[]
   #sinceMs = Number.POSITIVE_INFINITY
@@ -43,8 +43,8 @@ export class Listener extends Subscriber {
 }
 
 /**
- * A subscriber whose session ends with its connection: each connection has an account of its own, and what was sent
- * while something failed is not due to it.
+ * A subscriber with a clean session. Each connection is checked separately, and messages sent during a fault are not
+ * required.
  */
 export class Passer extends Subscriber {
   protected override get account(): string {
@@ -55,7 +55,7 @@ export class Passer extends Subscriber {
     return { dueMs: Number.POSITIVE_INFINITY }
   }
 
-  /** From now on everything is due, for as long as the connection lasts. */
+  /** Requires all messages from now on, for as long as the connection lasts. */
   expect(): void {
     this.#setDue(this.around.now())
   }
@@ -79,7 +79,7 @@ export interface Withdrawal {
   closedMs: number
 }
 
-/** Its session ends with its connection, and so does its life: each connection has a will, which the watcher is to get. */
+/** A client with a clean session and a new will on each connection, which the watching client must receive. */
 export class Mortal extends Peer {
   #will: Publish | null = null
   #polite = false
@@ -106,7 +106,7 @@ export class Mortal extends Peer {
     return { will: { topic, payload: Buffer.from(payloadOf(id)), qos: 2, retain: false } }
   }
 
-  /** Says good-bye while nothing fails: there is no will. */
+  /** Sends DISCONNECT while no fault is active, so the will must not be published. */
   override part(): void {
     if (this.online) this.cancelled.add(this.#will!.id)
     this.#polite = true
@@ -124,7 +124,7 @@ export class Mortal extends Peer {
     return this.#withdrawing !== null
   }
 
-  /** Says good-bye; whether the node hears it, nobody knows. */
+  /** Sends DISCONNECT without knowing whether the node receives it. */
   quit(): void {
     this.#polite = true
     this.leave(true)
@@ -134,7 +134,7 @@ export class Mortal extends Peer {
     this.#polite = false
   }
 
-  /** Accepted once, and not said good-bye: the will is due. */
+  /** If the connection was accepted and ended without DISCONNECT, its will must be published. */
   protected override disconnected(): void {
     if (this.#withdrawing !== null) this.withdrawals.push({ ...this.#withdrawing, closedMs: this.around.now() })
     this.#withdrawing = null
@@ -144,7 +144,7 @@ export class Mortal extends Peer {
   }
 
   protected override received(packet: Packet): void {
-    this.notice('protocol', `an unasked ${packet.cmd}`)
+    this.notice('protocol', `unexpected ${packet.cmd}`)
   }
 
   protected override forgotten(): void {}

@@ -15,46 +15,49 @@ const PORTS = {
   'api.port': 8_091,
   'mqtt.listeners.tcp.port': 1_883,
 }
-/** Of nobody. */
+/** A port on which nothing listens. */
 const NO_PORT = 1
 const WHOLE_MS_MAX = 90_000
-/** Three ranges a service, each with some of the crowd's sessions and filters: a publish goes to all of them. */
+/**
+ * Split keys for three ranges per service. Each range has some of the workload's sessions and filters, so a publish
+ * involves all three.
+ */
 const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
 
 export interface ClusterOptions {
   nodes: number
-  /** Further settings of all nodes. */
+  /** Extra settings for all nodes. */
   set: readonly string[]
-  /** Links are to be cut and slow, where this machine can do that. */
+  /** Whether to inject network faults, if this machine supports that. */
   network: boolean
 }
 
-/** Nodes in processes of their own, on RocksDB, and everything that is done to them. */
+/** Runs the nodes as separate processes on RocksDB and injects faults into them. */
 export class Cluster {
   readonly powers: Powers
-  /** Why the network is left alone; null: it is not. */
+  /** Why network faults are disabled, or null if they are enabled. */
   readonly noNetwork: string | null
   readonly #network: Network | null
   readonly #fleet = new Fleet(TOKEN)
   readonly #addresses: readonly string[]
-  /** Faults under way, by node. */
+  /** Number of active faults, by node. */
   readonly #touches: number[]
   /** When the last fault of each node ended. */
   readonly #touchedMs: number[]
-  /** Of each node: faults under way that keep it down, and that keep it still. */
+  /** By node, the number of active faults that keep it down, and of those that keep it paused. */
   readonly #downs: number[]
   readonly #stills: number[]
   readonly #faults = new Set<Fault>()
   readonly logbook = new Logbook()
-  /** What each node does now, one after the other. */
+  /** Serializes the operations on each node. */
   readonly #chains: Promise<void>[]
   readonly counts = new Map<string, number>()
-  /** Processes that ended by themselves, with their last words. */
+  /** Processes that exited unexpectedly, with their last output. */
   readonly crashes: string[] = []
   #expected = new WeakSet<object>()
 
   static async start({ nodes, set, network }: ClusterOptions): Promise<Cluster> {
-    const reason = network ? Network.whyNot() : 'not wanted'
+    const reason = network ? Network.whyNot() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
     const noSlow = opened === null ? reason : await opened.openSlowWays()
     const cluster = new Cluster(nodes, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
@@ -88,19 +91,19 @@ export class Cluster {
     return this.#fleet.nodes
   }
 
-  /** Connections of clients to a node; nobody answers where it is down. */
+  /** Returns a function that connects clients to a node. Connections fail while the node is down. */
   dial(node: number): Dial {
     const port = () => (this.nodes[node]!.up ? PORTS['mqtt.listeners.tcp.port'] : NO_PORT)
     const dial = dialTcp(port, this.#addresses[node]!)
     return (handlers) => ({ ...dial(handlers), node: this.nodes[node]!.name })
   }
 
-  /** Whether something was wrong with the node, at any time since then. */
+  /** Whether any fault has affected the node since `sinceMs`. */
   disturbedSince(node: number, sinceMs: number): boolean {
     return this.#touches[node]! > 0 || this.#touchedMs[node]! >= sinceMs
   }
 
-  /** Performs the faults of a round; all of them are made good when it resolves. */
+  /** Injects the faults of a round, and resolves when all have been repaired. */
   async perform(round: Round, say: (line: string) => void): Promise<void> {
     await Promise.all(
       round.map(async (fault) => {
@@ -118,7 +121,9 @@ export class Cluster {
     )
   }
 
-  /** All see each other, and every range has a leader and all its voters. Gives how long that took, ms. */
+  /**
+   * Waits until all nodes see each other and every range has a leader and all its voters. Returns the time taken in ms.
+   */
   async whole(): Promise<number> {
     const beganMs = performance.now()
     await this.#fleet.whole()
@@ -137,7 +142,7 @@ export class Cluster {
     return this.nodes.map((node) => (node.up ? rssMib(node.pid) : null))
   }
 
-  /** Lines of a level above a warning, by node. */
+  /** The log lines above WARN, each prefixed with its node. */
   get errors(): string[] {
     return this.nodes.flatMap((node) =>
       node.said
@@ -147,12 +152,12 @@ export class Cluster {
     )
   }
 
-  /** Stops all, and reads each folder as `flockmq check` does. Gives what is wrong with them. */
+  /** Stops all nodes and runs `flockmq check` on each data directory. Returns the problems found. */
   async check(): Promise<string[]> {
     await Promise.all(this.nodes.map((node, i) => this.#kill(i, node)))
     const checks = await Promise.all(this.nodes.map((node) => runCli(['check', node.data])))
     return checks.flatMap(({ code, stdout, stderr }, i) =>
-      code === 0 ? [] : [`${this.nodes[i]!.name}: check ended with ${code}: ${stdout}${stderr}`],
+      code === 0 ? [] : [`${this.nodes[i]!.name}: flockmq check exited with ${code}: ${stdout}${stderr}`],
     )
   }
 
@@ -187,7 +192,7 @@ export class Cluster {
     const { ended } = node
     void ended.then(({ code, stdout, stderr }) => {
       if (this.#expected.has(ended)) return
-      this.crashes.push(`${node.name} ended by itself with ${code}: ${(stdout + stderr).slice(-2_000)}`)
+      this.crashes.push(`${node.name} exited unexpectedly with ${code}: ${(stdout + stderr).slice(-2_000)}`)
     })
   }
 
@@ -218,7 +223,7 @@ export class Cluster {
     }
   }
 
-  /** Makes the process what its faults say. */
+  /** Starts, stops, pauses or resumes the process to match its active faults. */
   #settle(index: number, signal: NodeJS.Signals): Promise<void> {
     this.#chains[index] = this.#chains[index]!.then(async () => {
       const node = this.nodes[index]!
@@ -236,7 +241,7 @@ export class Cluster {
     await node.kill(signal)
   }
 
-  /** Makes each of the ways what the faults under way say: cut before slow. */
+  /** Configures each link to match the active faults. A cut takes precedence over a delay. */
   #route(ways: readonly Way[]): void {
     for (const { from, to } of ways) {
       const deeds = [...this.#faults].map(({ deed }) => deed).filter((deed) => goes(deed, from, to))

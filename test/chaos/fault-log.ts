@@ -3,11 +3,11 @@ import type { Deed } from './plan.ts'
 interface Entry {
   deed: Deed
   fromMs: number
-  /** Infinity: it goes on. */
+  /** Infinity while the fault is active. */
   toMs: number
 }
 
-/** What was wrong with the nodes, and when. */
+/** Records each fault and its time span. */
 export class Logbook {
   readonly #entries: Entry[] = []
 
@@ -19,7 +19,7 @@ export class Logbook {
     for (const entry of this.#entries) if (entry.deed === deed) entry.toMs = nowMs
   }
 
-  /** At any time between the two. */
+  /** Returns the faults that were active at any time in the interval. */
   between(fromMs: number, toMs: number): readonly Entry[] {
     return this.#entries.filter((entry) => entry.fromMs <= toMs && entry.toMs >= fromMs)
   }

@@ -1,4 +1,7 @@
-/** The command line of the chaos run: real nodes under load and faults, by seed; a report, and exit code 1 where a promise broke. */
+/**
+ * The `npm run chaos` command: runs real nodes under load and seeded faults, writes a report, and exits with 1 if a
+ * guarantee was violated.
+ */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { type CheckName, checkNames } from './checker.ts'
@@ -27,18 +30,23 @@ const positive = (text: string): number => {
 
 const given = new Command('chaos')
   .description(
-    'Real nodes under load and faults, by seed. Fails where a promise broke; the seed repeats the plan of faults.',
+    'Run real nodes under load and inject faults. Exits with 1 if a guarantee is violated. The same seed gives the same fault plan.',
   )
-  .option('--minutes <n>', 'no round begins later', positive, 1)
-  .option('--seed <n>', 'decides what goes wrong, and when', positive, 1)
-  .option('--nodes <n>', 'processes', positive, 3)
-  .option('--rate <n>', 'publishes a second, of all clients', positive, 200)
-  .option('--round <seconds>', 'faults begin in so much of each round; then all must be well', positive, 40)
-  .option('--no-network', 'leaves the network alone: nodes on loopback')
-  .option('--set <key=value>', 'setting of all nodes, may be repeated', (value, all: string[]) => [...all, value], [])
-  .addOption(new Option('--without <check...>', 'leaves checks out').choices(checkNames).default([]))
-  .option('--report <file>', 'writes it as Markdown, or JSON where it ends so; without: Markdown on stdout')
-  .option('--plan', 'prints the faults of the first rounds, and does nothing')
+  .option('--minutes <n>', 'start no new round after this many minutes', positive, 1)
+  .option('--seed <n>', 'seed of the fault plan', positive, 1)
+  .option('--nodes <n>', 'number of nodes', positive, 3)
+  .option('--rate <n>', 'total publishes per second', positive, 200)
+  .option('--round <seconds>', 'length of the part of each round in which faults start', positive, 40)
+  .option('--no-network', 'inject no network faults, and run the nodes on loopback')
+  .option(
+    '--set <key=value>',
+    'set a configuration option on all nodes (repeatable)',
+    (value, all: string[]) => [...all, value],
+    [],
+  )
+  .addOption(new Option('--without <check...>', 'skip these checks').choices(checkNames).default([]))
+  .option('--report <file>', 'write the report to a file, as JSON if it ends in .json (default: Markdown on stdout)')
+  .option('--plan', 'print the faults of the first rounds and exit')
   .parse()
   .opts<Given>()
 

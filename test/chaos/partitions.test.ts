@@ -16,7 +16,7 @@ const cut = (ways: Way[]): Round => [{ atMs: 1_500, forMs: 7_000, deed: { kind: 
 const PARTITIONS: Record<string, Round> = {
   'one node from the others': cut([...both(2, 0), ...both(2, 1)]),
   'one link of three': cut(both(1, 2)),
-  'a node that is heard and hears nobody': cut([
+  'a node that can send but not receive': cut([
     { from: 1, to: 0 },
     { from: 2, to: 0 },
   ]),
@@ -27,7 +27,7 @@ beforeAll(async () => {
 }, 60_000)
 
 test.skipIf(reason !== null)(
-  `partitions under load, and all is well again: ${Object.keys(PARTITIONS).join('; ')}${reason === null ? '' : ` (skipped: ${reason})`}`,
+  `the cluster recovers from partitions under load: ${Object.keys(PARTITIONS).join('; ')}${reason === null ? '' : ` (skipped: ${reason})`}`,
   { timeout: RUN_MS_MAX },
   async () => {
     const plan = Object.values(PARTITIONS)

@@ -1,6 +1,6 @@
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 
-/** What may be done to nodes: where the network is this machine's loopback, it cannot be cut. */
+/** The network faults that this machine supports. Loopback links cannot be cut. */
 export interface Powers {
   /** Links may be cut. */
   cuts: boolean
@@ -15,8 +15,9 @@ export interface Way {
 }
 
 /**
- * `kill`: kill -9, and again on its folder. `restart`: SIGTERM, the same. `stop`: SIGSTOP, then SIGCONT. `cut`: what goes
- * these ways is lost, without a word. `slow`: it is late, and some of it lost.
+ * A fault to inject. `kill`: SIGKILL, then a restart on the same data directory. `restart`: the same with SIGTERM.
+ * `stop`: SIGSTOP, then SIGCONT. `cut`: the links silently drop all traffic. `slow`: the links delay traffic and lose
+ * some of it.
  */
 export type Deed =
   | { kind: 'kill' | 'restart' | 'stop'; nodes: number[] }
@@ -24,9 +25,9 @@ export type Deed =
   | { kind: 'slow'; ways: Way[]; delayMs: number; lossPercent: number }
 
 export interface Fault {
-  /** From the beginning of the round. */
+  /** Start time, relative to the start of the round. */
   atMs: number
-  /** Until it is made good. */
+  /** Duration until the fault is repaired. */
   forMs: number
   deed: Deed
 }
@@ -34,10 +35,10 @@ export interface Fault {
 /** Sorted by `atMs`. */
 export type Round = Fault[]
 
-/** So long goes on what must be over before everything is made good. */
+/** Maximum duration of a fault. */
 const LONGEST_MS = 14_000
 
-/** What goes wrong in a round. The same seed and round always give the same. */
+/** Plans the faults of a round. The same seed and round always give the same plan. */
 export function planRound(seed: number, round: number, { nodes, ms, powers }: RoundOptions): Round {
   const random = seededRandom(Math.imul(seed, 7_919) + round)
   const faults: Round = []
@@ -49,7 +50,7 @@ export function planRound(seed: number, round: number, { nodes, ms, powers }: Ro
 
 export interface RoundOptions {
   nodes: number
-  /** Of the time in which faults begin. */
+  /** Length of the period in which faults start. */
   ms: number
   powers: Powers
 }
@@ -69,13 +70,13 @@ function draw(random: Random, nodes: number, { cuts, slows }: Powers): Deed {
   }
 }
 
-/** One node, and once in a while all of them. */
+/** Picks one node or, occasionally, all of them. */
 function drawNodes(random: Random, nodes: number, allOnceIn: number): number[] {
   const all = Array.from({ length: nodes }, (_, i) => i)
   return random.below(allOnceIn) === 0 ? all : [random.below(nodes)]
 }
 
-/** A node from all others, or one link; both ways, or one. */
+/** Picks the links to cut: all links of one node or a single link, in one or both directions. */
 function drawCut(random: Random, nodes: number): Way[] {
   const one = random.below(nodes)
   const others = Array.from({ length: nodes }, (_, i) => i).filter((i) => i !== one)

@@ -8,13 +8,16 @@ import type { Cluster } from './cluster.ts'
 const NO_MATCHING_SUBSCRIBERS = 0x10
 const BETWEEN_MS = 300
 const ANSWER_MS_MAX = 20_000
-/** A route goes so long after its subscriber has gone, where nothing fails any more: a node lease, and a sweep. */
+/** Without faults, a route is removed within this time after its subscriber has gone: one node lease plus a sweep. */
 const ROUTE_MS_MAX = 40_000
 const TRANSIENT = { clean: true, properties: { sessionExpiryInterval: 0 } }
-/** Filters of one round that are looked after in its end. */
+/** Maximum filters that are checked at the end of a round. */
 const FILTERS_MAX = 60
 
-/** Short-lived clients: what a SUBACK at one node means at another one, and what is left of a subscriber that has gone. */
+/**
+ * Short-lived clients that check that a SUBACK on one node is effective on another, and that departed subscribers leave
+ * no routes.
+ */
 export class Probes {
   readonly #cluster: Cluster
   readonly #judge: Judge
@@ -22,9 +25,9 @@ export class Probes {
   #running = false
   #done: Promise<void> = Promise.resolve()
   #count = 0
-  /** Of subscribers that have gone. */
+  /** The filters of subscribers that have disconnected. */
   #filters: string[] = []
-  /** SUBACKs after which a publish on another node was accepted and delivered. */
+  /** Number of SUBACKs after which a publish on another node was accepted and delivered. */
   passed = 0
 
   constructor(cluster: Cluster, judge: Judge, seed: number) {
@@ -43,14 +46,14 @@ export class Probes {
     await this.#done
   }
 
-  /** Nothing fails, and all subscribers of these filters have gone: no node may know of one. */
+  /** Checks that no node has a route for a departed subscriber. Call it when no fault is active. */
   async ghosts(): Promise<void> {
     const filters = this.#filters.splice(0).slice(-FILTERS_MAX)
     await Promise.all(
       this.#cluster.nodes.map(async ({ name }, node) => {
         const found = await this.#ghostsOn(node, filters).catch((error: unknown) => [String(error)])
         for (const filter of found)
-          this.#judge.tell('routes', filter, `${name} still has a route, its subscriber has gone`)
+          this.#judge.tell('routes', filter, `${name} still has a route for a subscriber that has disconnected`)
       }),
     )
   }
@@ -74,7 +77,7 @@ export class Probes {
 
   async #loop(): Promise<void> {
     while (this.#running) {
-      // Whatever breaks is a client's bad luck; what counts is judged inside.
+      // Connection errors are expected under faults. The probe reports real violations itself.
       await this.#probe().catch(() => {})
       await delay(BETWEEN_MS)
     }
@@ -102,7 +105,7 @@ export class Probes {
       if (got) this.passed++
       const excused = [at, from].some((node) => this.#cluster.disturbedSince(node, beganMs)) || subscriber.closed
       if (got || excused) return
-      const how = reasonCode === NO_MATCHING_SUBSCRIBERS ? 'found no subscriber' : 'was accepted and never came'
+      const how = reasonCode === NO_MATCHING_SUBSCRIBERS ? 'found no subscriber' : 'was accepted but never delivered'
       const [there, here] = [this.#cluster.nodes[at]!.name, this.#cluster.nodes[from]!.name]
       this.#judge.tell(
         'suback',
@@ -116,7 +119,7 @@ export class Probes {
   }
 }
 
-/** The reason code of its PUBACK. */
+/** Publishes at QoS 1 and returns the reason code of the PUBACK. */
 async function publish(talker: Talker, topic: string, messageId: number): Promise<number> {
   talker.send({ cmd: 'publish', topic, payload: 'x', qos: 1, retain: false, dup: false, messageId })
   const { reasonCode } = await talker.expect('puback', messageId)

@@ -4,7 +4,7 @@ import { Logbook } from './fault-log.ts'
 import type { Deed } from './plan.ts'
 import { mayOvertake } from './reordering.ts'
 
-/** Each node is dialled ten seconds after the one before. */
+/** The publisher connects to each node ten seconds after the previous one. */
 const sentTo = (...nodes: string[]) => ({
   ways: nodes.map((node, i) => ({ node, dialledMs: 10_000 * i, acceptedMs: 10_000 * i + 100 })),
 })
@@ -19,7 +19,7 @@ test.each([
     true,
     true,
   ],
-  ['by another node that has not waited, while all is well', ['n2'], ['n2', 'n3'], false, false],
+  ['by another node that did not wait, without any fault', ['n2'], ['n2', 'n3'], false, false],
 ])('overtaken %s', (_, late, later, isCut, isAllowed) => {
   const logbook = new Logbook()
   if (isCut) logbook.begin({ kind: 'cut', ways: [{ from: 1, to: 2 }] }, 0)

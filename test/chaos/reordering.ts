@@ -2,9 +2,11 @@ import type { Overtaken, Way } from '../durability/checker.ts'
 import type { Logbook } from './fault-log.ts'
 import { type Deed, describeDeed, nodeName } from './plan.ts'
 
-/** A CONNECT waits so long for what its client published on another node, and no longer: src/mqtt/client-registry. */
+/**
+ * The longest that a CONNECT waits for its client's earlier publishes on another node: see src/mqtt/client-registry.
+ */
 const WAIT_MS = 1_500
-/** So long after a fault nodes may not know yet of each other's connections. */
+/** For this long after a fault, nodes may not know of each other's connections yet. */
 const BLIND_MS = 5_000
 
 /**
@@ -34,13 +36,13 @@ function delays(deed: Deed, oldNode: string, subscriberNode: string | undefined)
   return stopped.includes(oldNode) || (deed.kind === 'stop' && stopped.some((node) => node === subscriberNode))
 }
 
-/** Where a message went that came too late, and the one that overtook it, and what was wrong meanwhile. */
+/** Describes the paths of the late message and of the one that overtook it, and the faults that were active. */
 export function describeOvertaken({ late, delivery, later }: Overtaken, logbook: Logbook): string {
   const came = `came to ${delivery.node ?? '-'} at ${ms(delivery.atMs)}`
   const faults = logbook.between(late.sentMs, delivery.atMs).map(({ deed, fromMs, toMs }) => {
     return `${describeDeed(deed)} from ${ms(fromMs)} to ${ms(toMs)}`
   })
-  const wrong = faults.length === 0 ? 'nothing was wrong meanwhile' : `meanwhile: ${faults.join(', ')}`
+  const wrong = faults.length === 0 ? 'no fault was active' : `meanwhile: ${faults.join(', ')}`
   return `sent ${ways(late.ways)}, the later one ${ways(later.ways)}; ${came}; ${wrong}`
 }
 

@@ -1,6 +1,6 @@
 import type { ChaosReport } from './run.ts'
 
-/** Of each kind. */
+/** Maximum findings listed per kind. */
 const DETAILS_MAX = 20
 
 /** The report as Markdown. */
@@ -11,9 +11,9 @@ export function markdown(report: ChaosReport): string {
   return [
     '# Chaos',
     '',
-    `Seed ${seed}, ${nodes} nodes, ${minutes} minutes, ${rate} publishes a second. **${verdict(report)}**`,
+    `Seed ${seed}, ${nodes} nodes, ${minutes} minutes, ${rate} publishes per second. **${verdict(report)}**`,
     ...(without.length > 0 ? [`Not checked: ${without.join(', ')}.`] : []),
-    ...(noNetwork === null ? [] : [`The network was left alone: ${noNetwork}.`]),
+    ...(noNetwork === null ? [] : [`No network faults were injected: ${noNetwork}.`]),
     '',
     row('', 'count'),
     row('---', '---:'),
@@ -32,7 +32,7 @@ export function markdown(report: ChaosReport): string {
     }),
     '## Rounds',
     '',
-    row('round', 'at', 'faults', 'acknowledged', 'whole after, ms', 'drained after, ms', 'RSS, MiB', 'findings'),
+    row('round', 'at', 'faults', 'acknowledged', 'recovered after, ms', 'drained after, ms', 'RSS, MiB', 'findings'),
     row('---:', '---:', '---:', '---:', '---:', '---:', '---', '---:'),
     ...rounds.map((round) =>
       row(
@@ -46,7 +46,7 @@ export function markdown(report: ChaosReport): string {
     ...rounds.flatMap(({ round, faults: done }) => [`Round ${round}:`, '', ...done.map((fault) => `- ${fault}`), '']),
     ...(errors.length === 0
       ? []
-      : ['## What nodes called an error', '', ...errors.slice(0, 100).map((line) => `- ${line}`), '']),
+      : ['## Errors logged by nodes', '', ...errors.slice(0, 100).map((line) => `- ${line}`), '']),
   ].join('\n')
 }
 

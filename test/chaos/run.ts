@@ -7,29 +7,32 @@ import { Crowd } from './workload.ts'
 
 export interface ChaosOptions extends ClusterOptions {
   seed: number
-  /** No round begins later, ms. */
+  /** No round starts after this time, in ms. */
   ms: number
-  /** Faults begin in so much of each round, ms. */
+  /** Length of the part of each round in which faults start, in ms. */
   roundMs: number
   rate: number
   without: readonly CheckName[]
-  /** Of clients in the end of a round, until what is missing counts as lost, ms: a node lease, an election and more. */
+  /**
+   * At the end of a round, missing messages count as lost after this long without a delivery, in ms. It must exceed a
+   * node lease plus an election.
+   */
   silenceMs?: number
-  /** The faults of each round, and no more rounds than these; without it the seed decides. */
+  /** A fixed list of rounds to run. By default the seed decides the faults. */
   plan?: readonly Round[]
 }
 
 export interface RoundReport {
   round: number
-  /** Since the run began, ms. */
+  /** Time since the start of the run, in ms. */
   atMs: number
   faults: string[]
   acknowledged: number
-  /** From the end of the last fault until all nodes are ready, ms; null: never. */
+  /** Time from the end of the last fault until all nodes are ready, in ms, or null if they never were. */
   healMs: number | null
-  /** Until everybody has all that is due, ms. */
+  /** Time until all clients have received their messages, in ms. */
   drainMs: number
-  /** By node, in the end of the round; null: not up. */
+  /** Memory of each node at the end of the round, or null if it is down. */
   rssMib: (number | null)[]
   findings: Finding[]
 }
@@ -41,19 +44,21 @@ export interface ChaosReport {
   faults: Record<string, number>
   counts: Record<string, number>
   findings: Finding[]
-  /** Lines of a level above a warning. */
+  /** Log lines above WARN. */
   errors: string[]
   rssMibMax: number[]
-  /** Why the network was left alone; null: it was not. */
+  /** Why network faults were disabled, or null if they were enabled. */
   noNetwork: string | null
 }
 
 const SILENCE_MS = 30_000
 const SAMPLE_MS = 2_000
-/** More than that of one kind say nothing new: the run ends. */
+/** The run ends after this many findings, because more would add no information. */
 const FINDINGS_MAX = 500
 
-/** Rounds of faults under load; after each one all must be well, and everything that was promised be there. */
+/**
+ * Runs rounds of faults under load. After each round the cluster must recover and deliver every acknowledged message.
+ */
 export async function chaos(options: ChaosOptions, say: (line: string) => void): Promise<ChaosReport> {
   const { seed, without, rate, silenceMs = SILENCE_MS } = options
   const cluster = await Cluster.start(options)
@@ -68,7 +73,7 @@ export async function chaos(options: ChaosOptions, say: (line: string) => void):
   }, SAMPLE_MS)
   const rounds: RoundReport[] = []
   try {
-    if (cluster.noNetwork !== null) say(`the network is left alone: ${cluster.noNetwork}`)
+    if (cluster.noNetwork !== null) say(`network faults are disabled: ${cluster.noNetwork}`)
     await crowd.start()
     const beganMs = performance.now()
     const roundsMax = options.plan?.length ?? Number.POSITIVE_INFINITY
@@ -126,7 +131,7 @@ async function playRound(
   for (const crash of cluster.crashes.splice(0)) judge.tell('crash', '-', crash)
   const findings = crowd.verdict()
   const acknowledged = crowd.acknowledged - before
-  const healed = healMs === null ? 'never whole again' : `whole after ${Math.round(healMs)} ms`
+  const healed = healMs === null ? 'did not recover' : `recovered after ${Math.round(healMs)} ms`
   say(
     `round ${round}: ${acknowledged} acknowledged, ${healed}, drained after ${Math.round(drainMs)} ms, ${findings.length} findings`,
   )

@@ -11,36 +11,39 @@ import type { Cluster } from './cluster.ts'
 
 const TOPICS = ['t/a', 't/b', 't/c', 't/d']
 const FILTERS = ['t/#', 't/a', 't/+', 't/b', '+/c']
-/** Publishes of one client without an end. */
+/** Maximum publishes in flight per client. */
 const WINDOW = 16
-/** A client gives up a connection that says nothing for so long. */
+/** A client abandons a connection that is silent for this long. */
 const PATIENCE_MS = 3_000
 const REDIAL_MS_MAX = 400
 const PACE_MS = 20
-/** Between two things that clients do. */
+/** Interval between random client actions. */
 const DISTURB_MS = 150
-/** All answers are there so long after everything was made good, or a client is stuck: a node lease and an election. */
+/**
+ * A client is stuck if it has no response this long after all faults were repaired. This covers a node lease and an
+ * election.
+ */
 const ANSWER_MS_MAX = 60_000
-/** So many deliveries, where all is well, are progress. */
+/** Without faults, this many deliveries count as progress. */
 const PROGRESS = 20
-/** Connections that were left behind are closed so long after everything was made good. */
+/** Replaced connections must be closed within this time after all faults were repaired. */
 const STRAYS_MS_MAX = 20_000
 
 export interface CrowdOptions {
   cluster: Cluster
   judge: (history: Surroundings['history']) => Judge
   seed: number
-  /** Publishes a second, of all. */
+  /** Total publishes per second. */
   rate: number
-  /** Without progress for so long what is missing does not come any more, ms. */
+  /** Missing messages count as lost after this long without progress, in ms. */
   silenceMs: number
   say: (line: string) => void
 }
 
 /**
- * All clients of a run. Publishers, sessions that stay, that come and go, and that come back when all is well; members of a
- * shared group; subscribers without a session; clients with a will, and the one that watches for wills. Each connection
- * goes to any node.
+ * All clients of a run: publishers; persistent sessions that stay connected, reconnect often, or return only after the
+ * faults; members of a shared group; clean subscribers; clients with a will; and one that subscribes to the wills. Each
+ * connection goes to a random node.
  */
 export class Crowd {
   readonly judge: Judge
@@ -60,7 +63,7 @@ export class Crowd {
   readonly #mortals: Mortal[]
   readonly #watcher: Subscriber
   #timers: NodeJS.Timeout[] = []
-  /** Publishes of rounds that are over. */
+  /** Number of publishes in finished rounds. */
   #old = 0
 
   constructor({ cluster, judge, seed, rate, silenceMs, say }: CrowdOptions) {
@@ -84,7 +87,7 @@ export class Crowd {
     const listener = (options: PeerOptions, i: number) =>
       new Listener({ ...subscriber(options, i), overheard: this.#overheard })
     this.#publishers = many(9, 'publisher', (options, i) => {
-      // An answer waits for those before it: QoS 1 alone is answered soonest.
+      // Acknowledgements are sent in order, so a publisher that uses only QoS 1 gets them soonest.
       return new Publisher({ ...options, topics: TOPICS, window: WINDOW, ...(i % 3 === 0 ? { qos: 1 } : {}) })
     })
     this.#stayers = many(6, 'stayer', listener)
@@ -110,7 +113,7 @@ export class Crowd {
     return this.#publishers.reduce((sum, { acknowledged }) => sum + acknowledged, 0)
   }
 
-  /** All persistent sessions are there, and subscribed. */
+  /** Connects and subscribes all persistent sessions. */
   async start(): Promise<void> {
     for (const subscriber of this.#subscribers) subscriber.join()
     if (!(await untilReal(() => this.#subscribers.every(({ subscribed }) => subscribed), ANSWER_MS_MAX))) {
@@ -122,7 +125,7 @@ export class Crowd {
     this.history.sessions.push({ name: 'group', filter: 't/#', sinceMs: performance.now(), members })
   }
 
-  /** Clients publish, come and go until {@link calm}. */
+  /** Starts publishing and reconnecting, until {@link calm} is called. */
   begin(): void {
     this.#old = this.history.publishes.length
     for (const peer of [...this.#publishers, ...this.#passers, ...this.#mortals]) peer.join()
@@ -132,36 +135,40 @@ export class Crowd {
       due += (this.#rate * PACE_MS) / 1_000
       for (; due >= 1; due--) {
         const publisher = this.#one(this.#publishers)
-        // Who waits for answers has enough to do.
+        // Do not queue more for a publisher that is still waiting for acknowledgements.
         if (publisher.budget < WINDOW) publisher.produce(1)
       }
     }
     this.#timers = [setInterval(pace, PACE_MS), setInterval(() => this.#disturb(), DISTURB_MS)]
   }
 
-  /** Nobody begins anything any more. */
+  /** Stops starting new client actions. */
   calm(): void {
     for (const timer of this.#timers) clearInterval(timer)
     this.#timers = []
     for (const publisher of this.#publishers) publisher.budget = 0
   }
 
-  /** Everybody comes back and takes what is due; what does not come is told. Nothing fails any more. */
+  /**
+   * After the faults are repaired, reconnects all clients, waits for their messages, and reports those that are
+   * missing.
+   */
   async drain(): Promise<void> {
     const everybody = [...this.#subscribers, ...this.#passers, ...this.#mortals]
     for (const peer of everybody) peer.join()
-    await this.#must(this.#publishers, ({ idle }) => idle, 'its publishes are not answered')
-    await this.#must(everybody, ({ online }) => online, 'it is not let in')
+    await this.#must(this.#publishers, ({ idle }) => idle, 'its publishes are not acknowledged')
+    await this.#must(everybody, ({ online }) => online, 'it cannot connect')
     await this.#must(this.#passers, ({ subscribed }) => subscribed, 'it has no SUBACK')
     for (const passer of this.#passers) passer.expect()
-    this.#say('everybody is there, and answered')
-    // What comes last in every queue: who has it has all that is still there.
+    this.#say('all clients are connected and all publishes are acknowledged')
+    // Publish a final message to every queue. A client that receives it has received everything before it that was not
+    // lost.
     const before = this.history.publishes.length
     for (const publisher of this.#publishers) publisher.produceLast()
-    await this.#must(this.#publishers, ({ idle }) => idle, 'its last publishes are not answered')
-    this.#say('the last publishes are answered')
+    await this.#must(this.#publishers, ({ idle }) => idle, 'its last publishes are not acknowledged')
+    this.#say('the last publishes are acknowledged')
     await this.#delivered(before)
-    this.#say('what is due is there')
+    this.#say('finished waiting for deliveries')
     await this.#alone()
     this.#say('older connections are closed')
     for (const mortal of this.#mortals) {
@@ -171,7 +178,7 @@ export class Crowd {
     }
   }
 
-  /** Judges the round. */
+  /** Checks the round and returns its findings. */
   verdict(): Finding[] {
     const current = new Set<string>(this.#subscribers.map(({ clientId }) => clientId))
     const found = this.judge.round(this.#overheard, (session) => session !== 'group' && !current.has(session))
@@ -188,14 +195,14 @@ export class Crowd {
     }
   }
 
-  /** Waits as long as something comes. */
+  /** Waits for the remaining deliveries, as long as they make progress. */
   async #delivered(lastFrom: number): Promise<void> {
     const { publishes, sessions, deliveries } = this.history
     const recent = publishes.slice(this.#old)
     const takers: readonly Subscriber[] = [...this.#subscribers, ...this.#passers]
     const dues = sessions.map((session) => {
       const getters = takers.filter((taker) => isGetter(taker, session))
-      // What comes last to one member may overtake what another one has yet to take.
+      // In a group, one member may receive the final message while another still has earlier ones pending.
       return { getters, due: owed(session, session.members === undefined ? recent : publishes.slice(lastFrom)) }
     })
     const hasAll = ({ getters, due }: (typeof dues)[number]) => {
@@ -208,11 +215,11 @@ export class Crowd {
     }
     for (const { getters, due } of dues) {
       const who = getters.map(({ clientId }) => clientId).join(', ')
-      if (due.length > 0) this.#say(`${due.length} are not there, the last is ${due.at(-1)!.id}: ${who}`)
+      if (due.length > 0) this.#say(`${due.length} messages are missing, the last is ${due.at(-1)!.id}: ${who}`)
     }
   }
 
-  /** Of two connections of one client id the older one is closed. */
+  /** Checks that the older of two connections with the same client id gets closed. */
   async #alone(): Promise<void> {
     await untilReal(() => this.#all.every(({ strays }) => strays === 0), STRAYS_MS_MAX)
     for (const peer of this.#all) {
@@ -220,7 +227,7 @@ export class Crowd {
       this.judge.tell(
         'owners',
         peer.clientId,
-        `${peer.strays} older connections are open ${STRAYS_MS_MAX} ms after all was well`,
+        `${peer.strays} older connections are still open ${STRAYS_MS_MAX} ms after the last fault`,
       )
       peer.gather()
     }
@@ -233,7 +240,7 @@ export class Crowd {
       this.judge.tell(
         'stuck',
         peer.clientId,
-        `${what} ${ANSWER_MS_MAX} ms after all was well, at ${performance.now().toFixed(0)} ms${waitsFor(peer)}`,
+        `${what} ${ANSWER_MS_MAX} ms after the last fault, at ${performance.now().toFixed(0)} ms${waitsFor(peer)}`,
       )
     }
     await delay(0)
@@ -259,7 +266,7 @@ export class Crowd {
     else comer.leave(this.#flip())
   }
 
-  /** Each client dials nodes of its own choice. */
+  /** Lets each client choose the nodes that it connects to. */
   #surroundings(): Surroundings {
     return {
       dial: (handlers) => this.#cluster.dial(this.#random.below(this.#cluster.size))(handlers),

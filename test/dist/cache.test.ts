@@ -31,7 +31,7 @@ class Cached {
 }
 
 describe('invalidation', () => {
-  test('ends exactly the topics that a filter matches', () => {
+  test('invalidates exactly the topics that a filter matches', () => {
     const steps = fc.array(fc.tuple(fc.constantFrom(...TENANTS), fc.array(topics, { maxLength: 12 }), filters), {
       maxLength: 12,
     })
@@ -60,7 +60,7 @@ describe('invalidation', () => {
     )
   })
 
-  test('finds topics by the rarest text of the filter, with literals and wildcards on both sides', () => {
+  test('finds topics by the rarest literal of the filter, with literals and wildcards on both sides', () => {
     const cached = new Cached()
     for (let i = 0; i < 300; i++) {
       for (const leaf of ['state', 'a/b/temp', 'c/b/temp']) cached.add(`site/d${i}/${leaf}`)
@@ -80,10 +80,10 @@ describe('invalidation', () => {
     expect(cached.cache.invalidate(TENANT, '$sys/#')).toBe(300)
   })
 
-  test('a search that looks at much and finds little is given up: all topics of the tenant end', () => {
+  test('a search that visits many nodes and finds few topics is aborted, and all topics of the tenant are invalidated', () => {
     const cached = new Cached(16 * MIB)
     const other = cached.add('a/b', 't2' as TenantId)
-    // No topic matches, each level is as frequent as can be, and what ends at the third one begins with $.
+    // Worst case: no topic matches, every level is frequent, and the topics that end at the third level begin with $.
     const entries = Array.from({ length: 22_500 }, (_, i) => cached.add(`a${i % 150}/b${Math.floor(i / 150)}`))
     for (let i = 0; i < 200; i++) entries.push(cached.add(`$x/z/c${i}`))
     expect(cached.cache.invalidate(TENANT, '+/+/+')).toBe(entries.length)
@@ -92,14 +92,14 @@ describe('invalidation', () => {
     expect(cached.cache.invalidate(TENANT, '+/+/+')).toBe(0)
   })
 
-  test('one that finds much is not', () => {
+  test('a search that finds many topics is not aborted', () => {
     const cached = new Cached(16 * MIB)
     for (let i = 0; i < 20_000; i++) cached.add(`d${i}/${i % 2 === 0 ? 'a' : 'b'}`)
     expect(cached.cache.invalidate(TENANT, '+/a')).toBe(10_000)
     expect(cached.cache.invalidate(TENANT, '+/+')).toBe(10_000)
   })
 
-  test('a topic may be cached again', () => {
+  test('an invalidated topic can be cached again', () => {
     const cached = new Cached()
     const first = cached.add('a/b')
     expect(cached.cache.invalidate(TENANT, 'a/b')).toBe(1)
@@ -110,7 +110,7 @@ describe('invalidation', () => {
   })
 })
 
-test('an ended entry names its receivers until the end of the turn, and no longer', async () => {
+test('an invalidated entry keeps its receivers only until the end of the event loop turn', async () => {
   const cached = new Cached()
   const entry = cached.add('a/b')
   const nodes = [{ node: 'n1', filters: ['#'] }]
@@ -121,7 +121,7 @@ test('an ended entry names its receivers until the end of the turn, and no longe
   expect(entry.nodes).toEqual([])
 })
 
-test('an ended entry holds nothing of whoever derived from it', () => {
+test('an invalidated entry drops its derived data', () => {
   const cached = new Cached()
   const entry = cached.add('a/b')
   entry.derived = { connections: [] }
@@ -129,8 +129,8 @@ test('an ended entry holds nothing of whoever derived from it', () => {
   expect(entry.derived).toBeNull()
 })
 
-describe('the bound', () => {
-  test('topics that come and go leave nothing behind', () => {
+describe('the size limit', () => {
+  test('evicted topics leak no memory', () => {
     const levels = new Interner(1)
     const trie = new TopicTrie(levels)
     const buffer = new LevelBuffer()
@@ -150,7 +150,7 @@ describe('the bound', () => {
     expect(levels.count).toBe(0)
   })
 
-  test('holds in bytes; what is asked for stays, what makes room is no longer alive', () => {
+  test('is enforced in bytes: recently used entries stay, and evicted ones are no longer alive', () => {
     const cached = new Cached(100_000)
     const busy = cached.add('busy')
     const entries: CachedTopic[] = []
@@ -168,7 +168,7 @@ describe('the bound', () => {
     expect(cached.levels.count).toBe(cached.cache.count + 1)
   })
 
-  test('holds for what is derived from the entries too; the heaviest is kept, and what has ended counts no more', () => {
+  test('includes derived data: the largest entry is kept, and invalidated entries no longer count', () => {
     const cached = new Cached()
     const first = cached.add('t/first')
     for (let i = 0; i < 100; i++) cached.cache.weigh(cached.add(`t/${i}`), 100 * 1024)
@@ -183,7 +183,7 @@ describe('the bound', () => {
     expect(cached.cache.bytes).toBe(0)
   })
 
-  test('an entry that is larger than the cache is not kept, and says so', () => {
+  test('an entry larger than the cache is not kept, and is marked as not alive', () => {
     const cached = new Cached(1_000)
     const small = cached.add('small')
     const large = cached.add(`large/${'x'.repeat(2_000)}`)

@@ -12,10 +12,13 @@ import { describeEntry, ModelDist, plain, receiverName, routes, TENANTS, topics 
 
 const ROUNDS = 12
 const CHANGES_MAX = 10
-/** Far fewer names than changes, so that routes come, change and go. */
+/** Far fewer filters than changes, so that the same routes are added, updated and removed. */
 const FILTERS = ['a', 'a/+', 'a/#', 'b/c', '+/c', '#', '$x/#', '//']
 
-/** The obvious model beside the real thing, on a bad day: delays, refusals, losses, repetitions, crashes, splits. */
+/**
+ * Runs a reference model next to the real service under faults: delays, rejections, losses, duplicates, crashes and
+ * splits.
+ */
 class Scene {
   readonly world: World
   readonly model = new ModelDist()
@@ -23,7 +26,7 @@ class Scene {
   table!: RouteTable
   acknowledged = 0
   readonly #dist: DistClient
-  /** Changes called and not answered, by route. */
+  /** Number of changes in flight, by route. */
   readonly #pending = new Map<string, number>()
   readonly #entries = new Set<TopicEntry>()
   readonly #changes: RouteChange[]
@@ -31,7 +34,7 @@ class Scene {
 
   constructor(seed: number) {
     this.world = new World({ seed })
-    // Every second run keeps its table over crashes, as a node does whose replica moves away and comes back.
+    // Every second run keeps its table across crashes, like a node whose replica moves away and comes back.
     const makeTable = () =>
       new RouteTable({ defer: this.world.defer, now: this.world.clock.monotonic, cacheBytesMax: 20_000, seed })
     const kept = seed % 2 === 0 ? makeTable() : null
@@ -58,7 +61,7 @@ class Scene {
     this.check()
   }
 
-  /** Everything is acknowledged: what is matched is what the model says, as far as the table is up. */
+  /** Once all changes are acknowledged, checks that matches agree with the model, provided that the table is loaded. */
   check(): void {
     if (!this.#up()) return
     for (const tenant of TENANTS) {
@@ -95,14 +98,14 @@ class Scene {
     })
   }
 
-  /** The route is in the match exactly if the model has it: other changes may still be under way. */
+  /** Checks that this one route matches exactly if the model has it. Other changes may still be in flight. */
   #checkRoute(change: RouteChange): void {
     const { tenant, filter, receiver } = change
     const should = this.model.routes.has(JSON.stringify([tenant, filter, receiverName(receiver)]))
     const is = holds(this.table.match(tenant, filter.replaceAll('+', 'x').replaceAll('#', 'y')), change)
-    // Of an inbox, a route with a newer incarnation hides this one.
+    // A route with a newer incarnation of the same inbox hides this one.
     if (is === should || (receiver.kind === 'inbox' && should)) return
-    this.world.fail(new Error(`Acknowledged and not so: ${JSON.stringify({ change, is, should })}`))
+    this.world.fail(new Error(`An acknowledged change is not in effect: ${JSON.stringify({ change, is, should })}`))
   }
 
   #compare(entry: TopicEntry): void {

@@ -26,7 +26,7 @@ function change(filter: string, overrides: object = {}): RouteChange {
 }
 
 describe('changes', () => {
-  test('are matched when they are answered, on whatever range they lie', async () => {
+  test('take effect by the time they are acknowledged, in any range', async () => {
     const { dist } = setup()
     for (const filter of ['a/+', 'd/#', 'f/x', 'zebra', '#']) {
       await dist.change(change(filter))
@@ -38,7 +38,7 @@ describe('changes', () => {
     expect(dist.stats()).toMatchObject({ routes: 4, filters: 4, cacheEntries: 1 })
   })
 
-  test('of one turn are answered in order, with a callback each', async () => {
+  test('from one event loop turn are acknowledged in order, each with its own callback', async () => {
     const { dist } = setup()
     const answers: string[] = []
     await new Promise<void>((resolve) => {
@@ -52,7 +52,7 @@ describe('changes', () => {
     expect(answers).toEqual(['add null 1', 'remove null 1', 'add null 1'])
   })
 
-  test('an older incarnation neither replaces nor removes', async () => {
+  test('an older incarnation neither replaces nor removes a route', async () => {
     const { dist } = setup()
     await dist.change(change('a', { incarnation: 2 }))
     await dist.change(change('a', { incarnation: 1, op: 'remove' }))
@@ -67,10 +67,10 @@ describe('changes', () => {
   test.each([
     ['an empty tenant', { tenant: '' }],
     ['a tenant with U+0000', { tenant: 'a\0b' }],
-    ['a filter that is none', { filter: 'a#' }],
+    ['an invalid filter', { filter: 'a#' }],
     ['a shared filter', { filter: '$share/g/a' }],
     ['an incarnation below 0', { incarnation: -1 }],
-    ['an incarnation that is not whole', { incarnation: 1.5 }],
+    ['a fractional incarnation', { incarnation: 1.5 }],
     ['an incarnation that is too large', { incarnation: 2 ** 53 }],
     ['a node without a name', { receiver: { kind: 'node', node: '' } }],
     ['an inbox with U+0000', { receiver: { ...inbox, inbox: 'a\0' } }],
@@ -85,7 +85,7 @@ describe('changes', () => {
       'a member of another incarnation',
       { receiver: { ...group, member: { kind: 'inbox', inbox: 'i', incarnation: 9 } } },
     ],
-  ])('refuse %s', async (_, overrides) => {
+  ])('reject %s', async (_, overrides) => {
     const { dist, store } = setup()
     const wrong = change('a', overrides)
     await expect(dist.change(wrong)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -97,7 +97,7 @@ describe('changes', () => {
 })
 
 describe('lists', () => {
-  test('go page by page over all ranges, also after a split', async () => {
+  test('are listed page by page across all ranges, also after a split', async () => {
     const { dist, store } = setup()
     const filters = Array.from({ length: 50 }, (_, i) => `${String.fromCharCode(97 + (i % 9))}/${i}`)
     await Promise.all(filters.map((filter) => dist.change(change(filter))))
@@ -118,7 +118,7 @@ describe('lists', () => {
     expect(await dist.routes('nobody' as TenantId, { limit: 5 })).toEqual({ routes: [], next: null })
   })
 
-  test('a token of another tenant, or none at all, is refused', async () => {
+  test('a page token that is invalid or belongs to another tenant is rejected', async () => {
     const { dist } = setup()
     for (const filter of ['a', 'b']) await dist.change(change(filter, { tenant: 't2' }))
     const { next } = await dist.routes('t2' as TenantId, { limit: 1 })
@@ -128,7 +128,7 @@ describe('lists', () => {
   })
 })
 
-test('routes that a node left behind are found among many of others, which hold up nobody meanwhile', async () => {
+test('the stale routes of a node are found among many others without blocking the event loop', async () => {
   const { dist } = setup()
   const options = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
   const added: Promise<void>[] = []
@@ -145,7 +145,7 @@ test('routes that a node left behind are found among many of others, which hold 
   expect(dist.stats().routes).toBe(20_997)
 })
 
-test('a restart finds every route again', async () => {
+test('all routes are loaded again after a restart', async () => {
   const { dist, store, engine } = setup()
   await Promise.all(['a/+', 'd', 'g/#'].map((filter) => dist.change(change(filter))))
   const before = dist.match(TENANT, 'd')

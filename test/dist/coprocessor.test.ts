@@ -25,7 +25,7 @@ const INBOX: Route = {
   incarnation: 7,
 }
 
-/** A range that writes at once. */
+/** A range that applies its writes synchronously. */
 class Range {
   readonly engine = new MemoryEngine()
   readonly boundary: Bounds
@@ -60,7 +60,7 @@ class Range {
 }
 
 describe('keys', () => {
-  test('lie as drawn', () => {
+  test('have the documented layout', () => {
     const group = { kind: 'group', group: 'g', ordered: false, member: { kind: 'node', node: 'n1', count: 3 } } as const
     const text = (route: Route) => [
       Buffer.from(routeKey(route)).toString('latin1'),
@@ -76,7 +76,7 @@ describe('keys', () => {
     expect(text(ordered)).toEqual(['t1\0a/+\0\x05g\0\x02i', '013ff0000000000000'])
   })
 
-  test('are read back, and lie between the ends of their tenant', () => {
+  test('round-trip, and lie within the key bounds of their tenant', () => {
     fc.assert(
       fc.property(routes, (route) => {
         const key = routeKey(route)
@@ -87,7 +87,7 @@ describe('keys', () => {
     )
   })
 
-  test('of a tenant whose name begins with the name of another lie apart', () => {
+  test('do not overlap when one tenant name is a prefix of another', () => {
     expect(compareBytes(tenantEnd('t' as TenantId), tenantStart('t1' as TenantId))).toBeLessThan(0)
   })
 })
@@ -98,7 +98,7 @@ describe('batches', () => {
     { maxLength: 20 },
   )
 
-  test('are read back', () => {
+  test('round-trip', () => {
     fc.assert(
       fc.property(commands, (all) => {
         const plain = (list: readonly RouteCommand[]) =>
@@ -108,12 +108,12 @@ describe('batches', () => {
     )
   })
 
-  test('name what keys have in common once', () => {
+  test('store a shared key prefix once', () => {
     const all = Array.from({ length: 100 }, (_, i) => routeCommand('add', { ...NODE, filter: `building/floor/${i}/x` }))
     expect(encodeCommands(all).length / 100).toBeLessThan(24)
   })
 
-  test('damaged bytes are a coded error', () => {
+  test('corrupt bytes cause an error with a code', () => {
     const whole = encodeCommands([routeCommand('add', INBOX), routeCommand('remove', NODE)])
     for (let cut = 0; cut < whole.length; cut++) {
       expect(() => decodeCommands(whole.subarray(0, cut))).toThrow(BrokerError)
@@ -140,7 +140,7 @@ describe('batches', () => {
 })
 
 describe('mutations', () => {
-  test('incarnation decides', async () => {
+  test('the higher incarnation wins', async () => {
     const range = new Range()
     const at = (incarnation: number, op: 'add' | 'remove' = 'add') => routeCommand(op, { ...NODE, incarnation })
     const outcome = async (command: RouteCommand) => (await range.run([command])).responses[0]
@@ -155,7 +155,7 @@ describe('mutations', () => {
     expect(range.keys()).toEqual([])
   })
 
-  test('the same incarnation replaces options, and the effect says the new ones', async () => {
+  test('the same incarnation replaces the options, and the effect carries the new ones', async () => {
     const range = new Range()
     await range.run([routeCommand('add', INBOX)])
     const options = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 1 } as const
@@ -194,7 +194,7 @@ describe('mutations', () => {
 })
 
 describe('pages', () => {
-  test('end at the limit, at the boundary and at the tenant', async () => {
+  test('end at the limit, at the range boundary and at the end of the tenant', async () => {
     const range = new Range()
     const filters = ['a', 'b', 'c', 'd']
     await range.run(filters.map((filter) => routeCommand('add', { ...NODE, filter })))

@@ -10,7 +10,7 @@ const options = { qos: 2, noLocal: true, retainAsPublished: true, subscriptionId
 const inbox = 'c1' as InboxId
 const group = { kind: 'group', group: 'g', ordered: false, member: { kind: 'node', node: 'n1', count: 3 } } as const
 
-/** With its key, whose length is in front. */
+/** Encoded together with its length-prefixed key. */
 frozen<Route>(
   'a route on disk',
   {
@@ -34,7 +34,7 @@ frozen<Route>(
 )
 
 frozen<readonly RouteCommand[]>(
-  'changes of routes in the log',
+  'route changes in the log',
   { encode: encodeCommands, decode: decodeCommands },
   {
     'add, remove': [
@@ -48,7 +48,7 @@ frozen<readonly RouteCommand[]>(
 )
 
 const from = Buffer.from('k')
-frozen<RouteQuery | RouteAnswer | RouteOutcome>('questions and answers', STRUCTURED, {
+frozen<RouteQuery | RouteAnswer | RouteOutcome>('queries and responses', STRUCTURED, {
   question: [
     { tenant: 't' as TenantId, from, limit: 300 },
     '010109030674656e616e740601740466726f6d07016b056c696d697404ac02',

@@ -6,7 +6,7 @@ import { World } from '../sim/world.ts'
 
 const [A, M, Z] = ['a', 'm', 'z'] as TenantId[] as [TenantId, TenantId, TenantId]
 
-/** Two ranges, cut at tenant "m": leases on them until then, ms. */
+/** Two ranges, split at tenant "m", each with a lease and its expiry time in ms. */
 function setup() {
   const world = new World({ seed: 1 })
   const cut = Buffer.from('m')
@@ -19,7 +19,7 @@ function setup() {
   const certainty = new Certainty({
     leases: {
       watch: () => {
-        throw new Error('Nobody opens a range here')
+        throw new Error('This test opens no ranges')
       },
       now: () => world.clock.monotonic(),
       spans: () => {
@@ -44,7 +44,7 @@ function setup() {
   return { world, spans, loaded, held, certainty, log, wait }
 }
 
-test('sure while leases hold all keys, looked at once for all tenants', async () => {
+test('matching is allowed while leases cover all keys, with one check for all tenants', async () => {
   const { world, held, certainty, spans } = setup()
   for (let i = 0; i < 100; i++) expect([A, M, Z].every((tenant) => certainty.isSure(tenant))).toBe(true)
   expect(held.looks).toBe(1)
@@ -52,7 +52,7 @@ test('sure while leases hold all keys, looked at once for all tenants', async ()
   expect(certainty.isSure(Z)).toBe(true)
   expect(held.looks).toBe(1)
   await world.run(2)
-  // One tenant's are gone, another one's are not; that is remembered too.
+  // One tenant's lease has expired and the others' has not. That result is cached too.
   expect([A, M, Z].map((tenant) => certainty.isSure(tenant))).toEqual([false, true, true])
   const { looks } = held
   for (let i = 0; i < 100; i++) certainty.isSure(Z)
@@ -64,7 +64,7 @@ test('sure while leases hold all keys, looked at once for all tenants', async ()
   expect([A, M, Z].map((tenant) => certainty.isSure(tenant))).toEqual([true, false, false])
 })
 
-test('what changes is asked anew at once', () => {
+test('a lease change takes effect immediately', () => {
   const { spans, held, certainty } = setup()
   expect(certainty.isSure(A)).toBe(true)
   spans[0].untilMs = Number.NEGATIVE_INFINITY
@@ -73,7 +73,7 @@ test('what changes is asked anew at once', () => {
   expect(held.wants).toBeGreaterThan(0)
 })
 
-test('who is alone gives itself a lease at once', async () => {
+test('a single voter grants itself a lease immediately', async () => {
   const { world, spans, held, certainty } = setup()
   await world.run(5_000)
   held.onWant = () => {
@@ -82,13 +82,13 @@ test('who is alone gives itself a lease at once', async () => {
   expect(certainty.isSure(A)).toBe(true)
 })
 
-test('routes that are not loaded are not known', () => {
+test('matching is not allowed until the routes are loaded', () => {
   const { loaded, certainty } = setup()
   loaded.delete('left')
   expect([certainty.isSure(A), certainty.isSure(Z)]).toEqual([false, true])
 })
 
-test('publishes wait in their order, each tenant for itself', async () => {
+test('publishes wait in order, independently for each tenant', async () => {
   const { world, spans, held, certainty, log, wait } = setup()
   spans[0].untilMs = 0
   held.changed()
@@ -98,7 +98,7 @@ test('publishes wait in their order, each tenant for itself', async () => {
   await world.run(1_000)
   expect([certainty.waiting, log]).toEqual([2, []])
   spans[0].untilMs = 9_000
-  // Although it might be matched, it does not overtake.
+  // The lease is valid now, but a new publish must not overtake the waiting ones.
   expect(certainty.isSure(A)).toBe(false)
   wait(A, 'a3')
   held.changed()
@@ -108,7 +108,7 @@ test('publishes wait in their order, each tenant for itself', async () => {
   expect([certainty.isSure(A), certainty.waiting, certainty.refused]).toEqual([true, 0, 0])
 })
 
-test('who doubts makes publishes wait, whatever the leases say', async () => {
+test('a suspension makes publishes wait even with valid leases', async () => {
   const { world, certainty, log, wait } = setup()
   expect(certainty.isSure(A)).toBe(true)
   const [first, second] = [certainty.doubt(), certainty.doubt()]
@@ -122,7 +122,7 @@ test('who doubts makes publishes wait, whatever the leases say', async () => {
   expect([log, certainty.isSure(A)]).toEqual([['a'], true])
 })
 
-test('that routes are loaded is found without being told', async () => {
+test('polling detects that the routes have been loaded', async () => {
   const { world, loaded, log, wait, spans } = setup()
   for (const span of spans) span.untilMs = 10_000
   loaded.delete('left')
@@ -134,7 +134,7 @@ test('that routes are loaded is found without being told', async () => {
   expect(log).toEqual(['a'])
 })
 
-test('what waits too long, or is too much, is refused', async () => {
+test('publishes are rejected if they wait too long or exceed the limits', async () => {
   const { world, spans, held, certainty, log, wait } = setup()
   for (const span of spans) span.untilMs = 0
   held.changed()

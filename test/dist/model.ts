@@ -3,7 +3,7 @@ import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { topicMatches } from '../../src/base/topic.ts'
 import type { GroupMember, Receiver, Route, RouteChange, TopicEntry } from '../../src/dist/index.ts'
 
-/** Names a receiver, so that two routes are the same route when filter and name are. */
+/** Returns a receiver's identity: two routes are the same if their filter and this name are equal. */
 export function receiverName(receiver: Receiver): string {
   switch (receiver.kind) {
     case 'node':
@@ -19,7 +19,7 @@ export function receiverName(receiver: Receiver): string {
   }
 }
 
-/** The obvious statement of what `dist` does: a list of routes, every one asked for every topic. */
+/** The reference model of `dist`: a list of routes, each of which is tested against every topic. */
 export class ModelDist {
   readonly routes = new Map<string, Route>()
 
@@ -38,7 +38,7 @@ export class ModelDist {
     return [...this.routes.values()].filter((route) => route.tenant === tenant && topicMatches(route.filter, topic))
   }
 
-  /** What an entry must say, in an order of its own: see {@link describeEntry}. */
+  /** Returns the expected match result in a canonical order: see {@link describeEntry}. */
   expected(tenant: string, topic: string): unknown {
     const nodes = new Map<string, string[]>()
     const inboxes = new Map<string, Route[]>()
@@ -60,7 +60,7 @@ export class ModelDist {
   }
 }
 
-/** An entry in the words of {@link ModelDist.expected}. */
+/** Converts an entry to the format of {@link ModelDist.expected}. */
 export function describeEntry(entry: TopicEntry): unknown {
   const inboxes = entry.inboxes.map((inbox) => {
     const subscriptions = inbox.subscriptions.map(plain).sort()
@@ -105,7 +105,7 @@ function mergedInbox(inbox: string, all: Route[]): unknown[] {
   ]
 }
 
-/** JSON with sorted names. */
+/** Serializes to JSON with sorted keys. */
 export function plain(value: object): string {
   return JSON.stringify(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
 }
@@ -138,7 +138,7 @@ const options = fc.record({
 
 const names = fc.constantFrom('n1', 'n2', 'a')
 
-/** A route in which the incarnation of a group's inbox is the route's. */
+/** Generates valid routes: a group's inbox always has the route's incarnation. */
 export const routes: fc.Arbitrary<Route> = fc
   .record({
     tenant: fc.constantFrom(...TENANTS),

@@ -26,14 +26,14 @@ function shares(members: readonly GroupMember[], options: (i: number) => Partial
 }
 
 describe('unordered', () => {
-  test('the local node comes first, while it has credit', () => {
+  test('prefers the local node while it has credit', () => {
     const members = [node('n2', 50), node('n1'), node('n3')]
     expect(shares(members, () => ({}))).toEqual({ n1: 20_000 })
     const elsewhere = shares(members, () => ({ creditOf: (each) => (each === 'n1' ? 0 : 1) }))
     expect(Object.keys(elsewhere).sort()).toEqual(['n2', 'n3'])
   })
 
-  test('the others by their members', () => {
+  test('weights the other nodes by member count', () => {
     const counts = shares([node('a', 1), node('b', 3), node('c', 6), node('d', 9)], () => ({
       creditOf: (each) => (each === 'd' ? -1 : 1),
     }))
@@ -43,14 +43,14 @@ describe('unordered', () => {
     expect(counts.d).toBeUndefined()
   })
 
-  test("the group's inbox takes part beside the local node, and alone where nobody has credit", () => {
+  test("the group's inbox competes with the local node, and gets everything if no node has credit", () => {
     const counts = shares([inbox, node('n1', 3), node('n2')], () => ({}))
     expect(counts.inbox! / 20_000).toBeCloseTo(0.25, 1)
     expect(counts.n2).toBeUndefined()
     expect(pick([node('n1'), inbox], { creditOf: () => 0 })).toBe('inbox')
   })
 
-  test('nobody with credit, nobody at all', () => {
+  test('returns null if no member has credit, or there are no members', () => {
     expect(pick([node('n1'), node('n2')], { creditOf: () => 0 })).toBe('-')
     expect(pick([node('n2', 0)])).toBe('-')
     expect(pick([])).toBe('-')
@@ -62,12 +62,12 @@ describe('ordered', () => {
   const of = (list: readonly GroupMember[], publisher: number) =>
     pick(list, { ordered: true, publisherKey: `client-${publisher}`, creditOf: () => 0 })
 
-  test('one publisher, one member, in any order of the members', () => {
+  test('a publisher always gets the same member, regardless of the order of the members', () => {
     for (let i = 0; i < 100; i++) expect(of([...members].reverse(), i)).toBe(of(members, i))
     expect(pick([], { ordered: true })).toBe('-')
   })
 
-  test('spreads by weight', () => {
+  test('distributes publishers by weight', () => {
     const counts = shares([node('a', 1), node('b', 4)], (i) => ({ ordered: true, publisherKey: `client-${i}` }))
     expect(counts.b! / 20_000).toBeCloseTo(0.8, 1)
     const even = shares(members, (i) => ({ ordered: true, publisherKey: `client-${i}` }))

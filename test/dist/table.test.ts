@@ -21,12 +21,12 @@ function descriptor(id: string, start?: string, end?: string, version = 1): Rang
 
 const ALL = descriptor('r1')
 
-/** A table on ranges whose stored routes are changed at once, with turns and time in the test's hands. */
+/** A route table over ranges that apply changes synchronously. The test controls the event loop and the clock. */
 class Fixture {
   readonly engine = new MemoryEngine()
   readonly table: RouteTable
   nowMs = 0
-  /** Milliseconds that each look at the clock takes: 10 let a slice end at once. */
+  /** Milliseconds that each clock read takes. With 10, every slice ends at its first check. */
   lookMs = 0
   cursors = 0
   readonly #deferred: (() => void)[] = []
@@ -79,7 +79,7 @@ class Fixture {
     void this.engine.write({ writes: [{ family: 'dist', write }], sync: true })
   }
 
-  /** Stores the change and tells the table, as a store does. */
+  /** Stores the change and notifies the table, as a store does. */
   apply(change: RouteChange, range = ALL): void {
     this.store(change)
     const base = { index: 1, nowMs: 0, writes: [], leader: true, reader: this.#reader }
@@ -107,7 +107,7 @@ function onInbox(filter: string, inbox: string, options: object = {}, incarnatio
 }
 
 describe('matches', () => {
-  test('every alive entry is what a fresh match finds, whatever changes', () => {
+  test('every alive entry equals a fresh match, after any sequence of changes', () => {
     const step = fc.oneof(
       { weight: 4, arbitrary: fc.record({ op: fc.constantFrom('add' as const, 'remove' as const), route: routes }) },
       { weight: 4, arbitrary: fc.record({ tenant: fc.constantFrom(...TENANTS), topic: topics }) },
@@ -148,7 +148,7 @@ describe('matches', () => {
     )
   })
 
-  test('only entries that a change concerns end; a change that shows nowhere ends none', () => {
+  test('a change invalidates only the entries that it affects, and none if it does not alter any match', () => {
     const fixture = new Fixture()
     fixture.open(ALL)
     const [one, other] = [fixture.table.match(TENANT, 'a/b'), fixture.table.match(TENANT, 'a/c')]
@@ -165,7 +165,7 @@ describe('matches', () => {
     expect(fixture.table.stats().invalidations).toBe(2)
   })
 
-  test('an inbox with overlapping subscriptions is there once, with the most of each', () => {
+  test('an inbox with overlapping subscriptions appears once, with the merged options', () => {
     const fixture = new Fixture()
     fixture.open(ALL)
     fixture.apply(onInbox('a/+', 'c1', { qos: 1, subscriptionId: 4 }))
@@ -180,7 +180,7 @@ describe('matches', () => {
     expect(merged.subscriptions.map(({ filter }) => filter).sort()).toEqual(['#', 'a/+', 'a/b'])
   })
 
-  test('routes of an older incarnation of an inbox do not count beside newer ones', () => {
+  test('routes of an older inbox incarnation are ignored next to newer ones', () => {
     for (const order of [0, 1]) {
       const fixture = new Fixture()
       fixture.open(ALL)
@@ -192,7 +192,7 @@ describe('matches', () => {
     }
   })
 
-  test('a new incarnation of an inbox shows, also as the member of a group', () => {
+  test('a new inbox incarnation appears in matches, also for a group member', () => {
     const fixture = new Fixture()
     fixture.open(ALL)
     for (const incarnation of [3, 2 ** 40, 2 ** 40 + 2 ** 32]) {
@@ -204,7 +204,7 @@ describe('matches', () => {
     }
   })
 
-  test('a group is there once for each filter and order, with all members', () => {
+  test('a group appears once per filter and ordering, with all its members', () => {
     const fixture = new Fixture()
     fixture.open(ALL)
     const add = (filter: string, group: string, ordered: boolean, node: string) =>
@@ -226,7 +226,7 @@ describe('matches', () => {
 describe('loading', () => {
   const many = (count: number) => Array.from({ length: count }, (_, i) => onNode(`load/${i}/#`))
 
-  test('goes in slices; what is there matches, changes in between are neither lost nor undone', () => {
+  test('runs in slices: loaded routes match, and concurrent changes are neither lost nor undone', () => {
     const fixture = new Fixture()
     for (const change of many(1_000)) fixture.store(change)
     fixture.lookMs = 10
@@ -235,7 +235,7 @@ describe('loading', () => {
     const loaded = fixture.table.stats().routes
     expect(loaded).toBeGreaterThan(0)
     expect(loaded).toBeLessThan(1_000)
-    // Keys go by text: `load/0` is loaded by now, `load/999` is not.
+    // Keys sort as strings: `load/0` is loaded by now, but `load/999` is not.
     const early = fixture.table.match(TENANT, 'load/999/x')
     expect(early.nodes).toEqual([])
     fixture.apply(onNode('load/0/#', 'remove'))
@@ -258,11 +258,11 @@ describe('loading', () => {
     fixture.open(ALL)
     let slices = 1
     for (; fixture.busy; slices++) fixture.turn()
-    // Three looks of 4 ms, of 128 routes each.
+    // A slice has three clock reads of 4 ms, with 128 routes each.
     expect(slices).toBe(Math.floor(2_000 / (3 * 128)) + 1)
   })
 
-  test('a split loads nothing again and loses nothing, also in the middle of loading', () => {
+  test('a split reloads nothing and loses nothing, even during loading', () => {
     for (const lookMs of [0, 10]) {
       const fixture = new Fixture()
       for (const change of many(1_000)) fixture.store(change)
@@ -281,7 +281,7 @@ describe('loading', () => {
     }
   })
 
-  test('a merge loads nothing again and loses nothing; in the middle of loading it loads all', () => {
+  test('a merge reloads nothing and loses nothing, except that it reloads everything if loading was incomplete', () => {
     for (const lookMs of [0, 10]) {
       const fixture = new Fixture()
       const [left, right] = [descriptor('r1', undefined, 't1\0load/5'), descriptor('r2', 't1\0load/5')]
@@ -302,7 +302,7 @@ describe('loading', () => {
     }
   })
 
-  test('a table without the routes of some range is not ready', () => {
+  test('the table is not ready while a range is missing', () => {
     const fixture = new Fixture()
     fixture.open(descriptor('r1', undefined, 't1\0m'))
     fixture.open(descriptor('r3', 't1\0p'))
@@ -312,7 +312,7 @@ describe('loading', () => {
     expect(fixture.table.ready()).toBe(true)
   })
 
-  test('the child of a split that closes takes its part, and no more', () => {
+  test('closing the child of a split removes only its own routes', () => {
     const fixture = new Fixture()
     fixture.open(ALL)
     fixture.apply(onNode('a'))
@@ -323,7 +323,7 @@ describe('loading', () => {
     expect([fixture.nodes('a'), fixture.nodes('z')]).toEqual([['n1'], []])
   })
 
-  test('a range that closes takes its routes with it, later; others keep theirs', () => {
+  test('the routes of a closed range are swept later, and other ranges keep theirs', () => {
     const fixture = new Fixture()
     const [left, right] = [descriptor('r1', undefined, 't1\0m'), descriptor('r2', 't1\0m')]
     fixture.open(left)
@@ -345,7 +345,7 @@ describe('loading', () => {
   })
 
   test.each([true, false])(
-    'a replica that opens anew ends with its contents, and matches all the time (closed: %s)',
+    'a reopened replica replaces its routes without interrupting matching (closed: %s)',
     (closes) => {
       const fixture = new Fixture()
       for (const change of many(500)) fixture.store(change)
@@ -367,7 +367,7 @@ describe('loading', () => {
     },
   )
 
-  test('a merge: the right range closes, the left one opens wider', () => {
+  test('a merge reported as closing the right range and reopening the left one', () => {
     const fixture = new Fixture()
     const left = descriptor('r1', undefined, 't1\0m')
     fixture.open(left)

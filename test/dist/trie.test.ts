@@ -31,7 +31,7 @@ class Matcher {
   }
 }
 
-describe('what a topic matches', () => {
+describe('matching a topic', () => {
   const all = [
     ...['#', '+', '+/+', '+/#', '/#', '/+', '/', '//', '+/', 'a', 'a/', 'a/#', 'a/+', 'a/+/#', 'a/b', 'a/b/#', 'a/+/c'],
     ...['+/b', '+/b/#', 'a/+/+', '$SYS/#', '$SYS/+', '$SYS', '+/x', '$SYS/x', '$SYS/+/#', 'a/$SYS', 'a/$x/+'],
@@ -55,7 +55,7 @@ describe('what a topic matches', () => {
     expect(matcher.match(topic)).toEqual(expected.sort())
   })
 
-  test('agrees with the rule, whatever is added and removed', () => {
+  test('agrees with topicMatches after any sequence of adds and removes', () => {
     const steps = fc.array(fc.tuple(fc.integer({ min: 0, max: 2 }), filters, topics), { maxLength: 60 })
     fc.assert(
       fc.property(steps, (all) => {
@@ -77,7 +77,7 @@ describe('what a topic matches', () => {
     )
   })
 
-  test('keeps tenants apart', () => {
+  test('isolates tenants', () => {
     const matcher = new Matcher()
     matcher.add('a/#')
     matcher.add('a/b', 'u' as TenantId)
@@ -87,7 +87,7 @@ describe('what a topic matches', () => {
     expect(matcher.remove('a/#', 'u' as TenantId)).toBe(false)
   })
 
-  test('takes filters of tens of thousands of levels', () => {
+  test('supports filters with tens of thousands of levels', () => {
     const matcher = new Matcher()
     const deep = `${'/'.repeat(60_000)}`
     const wild = `${'+/'.repeat(30_000)}+`
@@ -100,10 +100,10 @@ describe('what a topic matches', () => {
   })
 })
 
-describe('what a trie holds', () => {
-  test('texts with the same hash are told apart', () => {
+describe('trie storage', () => {
+  test('strings with the same hash are distinguished', () => {
     const texts = new Interner(1)
-    // Of 400,000 texts, some twenty pairs share their 32 bits.
+    // Among 400,000 strings, about twenty pairs have the same 32-bit hash.
     const random = seededRandom(3)
     const all = Array.from({ length: 400_000 }, () => String(random.float()))
     const ids = all.map((text) => texts.acquire(text))
@@ -111,7 +111,7 @@ describe('what a trie holds', () => {
     for (let i = 0; i < all.length; i++) if (texts.text(ids[i]!) !== all[i]) expect.fail(`text ${all[i]}`)
   })
 
-  test('removed filters give everything back, however often they come and go', () => {
+  test('removing filters frees all their memory, however often they are added and removed', () => {
     const matcher = new Matcher()
     matcher.add('keep/+/x/#')
     const [bytes, levels] = [matcher.trie.bytes, matcher.levels.count]
@@ -123,11 +123,11 @@ describe('what a trie holds', () => {
     expect(matcher.levels.count).toBe(levels)
     expect(matcher.trie.filters).toBe(1)
     expect(matcher.match('keep/1/x/y')).toEqual(['keep/+/x/#'])
-    // One chunk more at most: what was given back was used again.
+    // At most one more chunk, because freed records were reused.
     expect(matcher.trie.bytes - bytes).toBeLessThan(64 * 1024)
   })
 
-  test('a million routes on one filter come and go one by one', () => {
+  test('a million routes on one filter can be added and removed one by one', () => {
     const matcher = new Matcher()
     const count = 100_000
     for (let i = 0; i < count; i++) matcher.trie.add(TENANT, 'a/+', { kind: 'node', node: `n${i}` }, 1, 1)

@@ -16,7 +16,7 @@ import { TENANT } from './harness.ts'
 
 type Options = Partial<ChaosOptions<Command, Response, Query, Answer, Effect>>
 
-/** Links break for so long; a run of 60 rounds takes about 3 s. */
+/** Links keep breaking for this long. A run of 60 rounds takes about 3 s. */
 const CUTS_MS = 4_000
 const NAMES = ['a', 'c', 'j', 'k', 'q', 's', 'x']
 const startOf = (name: string) => inboxStart(TENANT, name as InboxId)
@@ -38,14 +38,14 @@ function chaosOf(seed: number, options: Options) {
 type Watcher = () => ReturnType<Device['target']> | null
 type Setup = (made: ReturnType<typeof chaosOf>, watcher: Watcher) => Fleet
 
-/** The front end is where the ranges are. */
+/** The clients connect to the node that has the ranges. */
 const together: Setup = ({ chaos: { world, client }, observer }, watcher) => {
   const fleet = new Fleet(world, client, observer, watcher)
   fleet.inbox.start(fleet)
   return fleet
 }
 
-/** It is on a node without a replica, behind a link that breaks now and then. */
+/** The clients connect to a node without a replica, behind a link that breaks at random. */
 const apart: Setup = ({ chaos, observer }, watcher) => {
   const { world, client } = chaos
   const { defer, clock, random } = world
@@ -72,7 +72,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
   return fleet
 }
 
-/** Sessions that come and go, publishers, wills, under chaos; then everything is drained and compared. */
+/** Runs reconnecting sessions, publishers and wills under faults, then drains all queues and checks the results. */
 async function run(seed: number, options: Options = {}, rounds = 60, setup = together): Promise<Fleet> {
   const made = chaosOf(seed, options)
   const { chaos } = made
@@ -113,7 +113,7 @@ async function run(seed: number, options: Options = {}, rounds = 60, setup = tog
   chaos.calm()
   await world.runUntil(() => publishers.every(({ open }) => open === 0) && devices.every(({ busy }) => !busy), 120_000)
   await world.runUntil(() => drained(devices, publishers), 120_000)
-  // Wills that were not confirmed are announced again after 30 s.
+  // Unconfirmed wills are published again after 30 s.
   await world.run(200_000)
   check(fleet, devices, publishers)
   for (const device of devices) {
@@ -124,7 +124,7 @@ async function run(seed: number, options: Options = {}, rounds = 60, setup = tog
   return fleet
 }
 
-/** A group whose members come and go, under chaos; then everything is drained and compared. */
+/** Runs a group with reconnecting members under faults, then drains its queue and checks the results. */
 async function runGroup(seed: number, ordered: boolean, setup = together): Promise<GroupFleet> {
   const made = chaosOf(seed, {})
   const { chaos, observer } = made
@@ -173,10 +173,10 @@ function check(fleet: Fleet, devices: readonly Device[], publishers: readonly Pu
   for (const device of devices) {
     for (const { name } of publishers) {
       const own = device.delivered.filter((payload) => payload.startsWith(`${name} `))
-      // QoS 2 comes once; of QoS 1 the first of each counts.
-      if (device.qos === 2) expect(new Set(own).size, `${device.name} got something twice`).toBe(own.length)
+      // QoS 2 must arrive once. For QoS 1, only the first copy of each message is checked for order.
+      if (device.qos === 2) expect(new Set(own).size, `${device.name} received a duplicate`).toBe(own.length)
       const numbers = [...new Set(own)].map((payload) => Number(payload.split(' ')[1]))
-      expect(numbers, `${device.name} got ${name} out of order`).toEqual(numbers.toSorted((a, b) => a - b))
+      expect(numbers, `${device.name} received ${name} out of order`).toEqual(numbers.toSorted((a, b) => a - b))
     }
   }
   const due = devices.flatMap(({ willsDue }) => willsDue)
@@ -186,7 +186,7 @@ function check(fleet: Fleet, devices: readonly Device[], publishers: readonly Pu
 describe('sessions under chaos', () => {
   afterEach(() => vi.restoreAllMocks())
 
-  test.each(seeds(6))('nothing is lost, doubled or out of order, and wills fire once, seed %i', async (seed) => {
+  test.each(seeds(6))('no message is lost, duplicated or reordered, and wills fire once, seed %i', async (seed) => {
     const fleet = await run(seed)
     expect(fleet.willsAnnounced).toBeGreaterThan(0)
   })
@@ -201,7 +201,7 @@ describe('sessions under chaos', () => {
     },
   )
 
-  test.each(seeds(6))('the same at a node without a replica, seed %i', async (seed) => {
+  test.each(seeds(6))('the guarantees also hold on a node without a replica, seed %i', async (seed) => {
     const fleet = await run(seed, {}, 60, apart)
     expect(fleet.willsAnnounced).toBeGreaterThan(0)
     const { acknowledged, delivered } = await runGroup(seed, seed % 2 === 0, apart)
@@ -209,7 +209,7 @@ describe('sessions under chaos', () => {
     expect(exactly.toSorted()).toEqual(acknowledged.filter((payload) => payload.startsWith('q2')).toSorted())
   })
 
-  test('answers before the sync are caught', async () => {
+  test('acknowledging before the sync is caught', async () => {
     const { write } = SimulatedEngine.prototype
     vi.spyOn(SimulatedEngine.prototype, 'write').mockImplementation(function (this: SimulatedEngine, batch) {
       return write.call(this, { ...batch, sync: false })

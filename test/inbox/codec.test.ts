@@ -115,18 +115,18 @@ const command = fc.oneof(
 )
 
 describe('a batch in the log', () => {
-  test('comes back as it was', () => {
+  test('round-trips', () => {
     fc.assert(
       fc.property(fc.array(command), (commands) => {
         const batch = commands as unknown as Command[]
         const decoded = decodeCommands(encodeCommands(batch))
-        // Views of the entry's bytes against the buffers that were given.
+        // The decoded views and the original buffers have different classes, so compare them as arrays.
         expect(plain(decoded)).toEqual(plain(batch))
       }),
     )
   })
 
-  test('holds a message once, however many inboxes it is for', () => {
+  test('stores a message once, however many inboxes it is for', () => {
     const shared = message('x'.repeat(10_000))
     const insert = (inbox: number, what: Message): Command => ({
       ...{ type: 'insert', key: inboxStart('t' as never, `c${inbox}` as never), incarnation: 1, qos: 1, retain: false },
@@ -139,7 +139,7 @@ describe('a batch in the log', () => {
     expect(distinct.size).toBe(2)
   })
 
-  test('that is damaged is refused with a coded error', () => {
+  test('that is corrupt is rejected with an error code', () => {
     const whole = encodeCommands([
       {
         type: 'insert',
@@ -177,7 +177,7 @@ describe('a batch in the log', () => {
   })
 })
 
-test('an entry comes back as it was; targets that are alike share its bytes', () => {
+test('an entry round-trips, and identical targets share its bytes', () => {
   fc.assert(
     fc.property(messages, qos, bool, bool, fc.array(fc.nat(268_435_455)), (what, level, retain, standing, ids) => {
       const value = encodeEntry(what as Message, { qos: level as 1, retain, standing, subscriptionIds: ids })
@@ -208,7 +208,7 @@ test('an entry comes back as it was; targets that are alike share its bytes', ()
 })
 
 describe('keys', () => {
-  test('name their inbox, also those of groups', () => {
+  test('identify their inbox, also for groups', () => {
     const key = { tenant: 'té' as never, inbox: 'a/b#+ü' as never }
     expect(parseStart(inboxStart(key.tenant, key.inbox))).toEqual(key)
     for (const ordered of [true, false]) {
@@ -232,13 +232,13 @@ describe('keys', () => {
   })
 })
 
-test('acknowledged sequences as ranges', () => {
+test('acknowledged sequences are compressed into ranges', () => {
   expect(toRanges([])).toEqual([])
   expect(toRanges([1, 2, 3, 7, 9, 10])).toEqual([1, 3, 7, 7, 9, 10])
   expect(toRanges([3, 1, 2])).toEqual([1, 3])
 })
 
-/** Byte strings of whatever class as arrays. */
+/** Converts byte strings of any class to plain arrays. */
 function plain(value: unknown): unknown {
   return JSON.parse(
     JSON.stringify(value, (_, each) =>

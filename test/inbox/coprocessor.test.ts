@@ -9,7 +9,7 @@ import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { LIMITS, message, START_MS, TENANT, will } from './harness.ts'
 
-/** The coprocessor alone on one range: each batch is applied as it is given. */
+/** The coprocessor on a single range without Raft. Each batch is applied directly. */
 class Lone {
   readonly engine = new MemoryEngine()
   readonly reader = engineReader(this.engine, 'inbox')
@@ -29,7 +29,7 @@ class Lone {
     return inboxCoprocessor.query(query, this.reader, { nowMs: this.nowMs, boundary: {} })
   }
 
-  /** Everything that is stored. */
+  /** A dump of all stored keys and values. */
   get state(): string[] {
     const cursor = this.engine.cursor('inbox', {})
     const lines: string[] = []
@@ -128,7 +128,7 @@ describe('a command that is applied again changes nothing', () => {
     expect(lone.state).toEqual(once)
   })
 
-  test('nor in the same batch', () => {
+  test('also within the same batch', () => {
     const { lone, commands } = script()
     const twice = script().lone
     for (const command of commands) {
@@ -138,7 +138,7 @@ describe('a command that is applied again changes nothing', () => {
     expect(twice.state).toEqual(lone.state)
   })
 
-  test('and one batch of all comes out as one by one', () => {
+  test('and one large batch has the same result as single commands', () => {
     const { lone, commands } = script()
     const whole = script().lone
     const responses = commands.flatMap((command) => lone.apply(command))
@@ -162,7 +162,7 @@ test('a feed begins at the first entry that is not trimmed', () => {
   expect(lone.query({ ...all, bytesMax: 1 })).toMatchObject({ sequences: [4], examined: 4 })
 })
 
-test('an older owner of a session does not take its place in a group', () => {
+test('a former owner of a session cannot replace the current one in a group', () => {
   const lone = new Lone()
   const open = (connection: string, incarnation: number, attachment: number): Command => ({
     ...{
@@ -188,7 +188,7 @@ test('an older owner of a session does not take its place in a group', () => {
   expect(lone.apply(open('3', 6, 1), open('2', 5, 2))).toEqual([{ type: 'opened', owed: [] }, 'conflict'])
 })
 
-test('in an ordered group nothing overtakes, and nobody waits for another member, however much waits for that one', () => {
+test('an ordered group keeps its order, and a long backlog of one member does not delay another', () => {
   const lone = new Lone()
   const ordered = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: true }))
   const limits = { ...LIMITS, messagesMax: 10_000 }
@@ -211,7 +211,7 @@ test('in an ordered group nothing overtakes, and nobody waits for another member
   put(ofX)
   put(ofY)
   expect(given).toEqual(['x 1', 'y 2'])
-  // More waits for x than one command looks at; behind it one entry for y, which has no credit either.
+  // x has a larger backlog than one command processes. Behind it is one entry for y, which has no credit either.
   for (let i = 0; i < 1_100; i++) put(ofX)
   put(ofY)
   const trim = (member: string, sequence: number) => {
@@ -229,7 +229,7 @@ test('in an ordered group nothing overtakes, and nobody waits for another member
   expect(given.slice(3)).toEqual(['y 1104', 'x 3', 'x 4'])
 })
 
-test('entries of inboxes that nobody watches have no effects', () => {
+test('inserts into offline inboxes emit no feed effects', () => {
   const lone = new Lone()
   const incarnation = incarnationOf(lone.apply(attach('1'))[0])
   lone.apply(insert(key, incarnation, '1'))
@@ -239,7 +239,7 @@ test('entries of inboxes that nobody watches have no effects', () => {
   expect(lone.effects.map(({ type }) => type)).toEqual(['count'])
 })
 
-test('a message that many commands share counts once for the limits', () => {
+test('a message shared by many commands counts once towards the size limits', () => {
   const size = commandBytesOf()
   const big = insert(key, 1, 'x'.repeat(10_000))
   expect(size(big)).toBeGreaterThan(10_000)

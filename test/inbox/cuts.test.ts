@@ -2,14 +2,14 @@ import { expect, test } from 'vitest'
 import { TENANT, World, will } from './harness.ts'
 
 const LONG = 'm'.repeat(600)
-/** With its tenant it is as long as a cut may be: 512 bytes. */
+/** Together with its tenant, this has the maximum length of a split key: 512 bytes. */
 const AS_LONG = LONG.slice(0, 507)
 
 test.each([
-  ['inside of a tenant', `${TENANT}\0m`],
+  ['inside a tenant', `${TENANT}\0m`],
   ['before a tenant', TENANT],
-  ['in the middle of a client id that is longer than a cut', `${TENANT}\0${AS_LONG}`],
-])('sessions live and end as ever where their range is cut %s', async (_, near) => {
+  ['in the middle of a client id that is longer than a split key', `${TENANT}\0${AS_LONG}`],
+])('sessions work and expire normally when their range is split %s', async (_, near) => {
   const world = new World(undefined, []).start()
   const names = ['a', 'm', AS_LONG, LONG, 'z']
   for (const name of names) {

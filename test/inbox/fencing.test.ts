@@ -12,7 +12,7 @@ import { LIMITS, START_MS, TENANT, text, will } from './harness.ts'
 const key = (name: string) => inboxStart(TENANT, name as InboxId)
 const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
-/** Ranges of one engine, as the store would apply to them. */
+/** Several ranges on one engine, with commands applied as a store would. */
 class Ranges {
   readonly engine = new MemoryEngine()
   readonly effects: Effect[] = []
@@ -31,7 +31,7 @@ class Ranges {
     return responses
   }
 
-  /** What the leader does by itself, until nothing is left. */
+  /** Applies the commands that the leader proposes by itself, until none is left. */
   work(bounds: Bounds): number {
     for (let rounds = 0; ; rounds++) {
       const due = inboxCoprocessor.nextDueMs(this.reader(bounds), bounds)
@@ -89,7 +89,7 @@ const LEFT: Bounds = { end: key('m') }
 const RIGHT: Bounds = { start: key('m') }
 
 describe('a fence', () => {
-  test('detaches all that the incarnation had, in slices, once; wills fire once', () => {
+  test('detaches all sessions of the incarnation once, in slices, and fires their wills once', () => {
     const ranges = new Ranges()
     const names = Array.from({ length: 600 }, (_, i) => `c${i}`)
     for (const name of names) ranges.apply(ALL, attach(name, 'n1', 3, { will: will(name) }))
@@ -108,7 +108,7 @@ describe('a fence', () => {
     expect(ranges.wills()).toHaveLength(600)
   })
 
-  test('of an incarnation stands for those before it, and for nothing later', () => {
+  test('covers earlier incarnations but not later ones', () => {
     const ranges = new Ranges()
     expect(ranges.apply(ALL, about('fence', 'n1', 5))).toEqual(['done'])
     const later = ranges.apply(ALL, attach('a', 'n1', 5), attach('a', 'n1', 4), attach('b', 'n1', 6))
@@ -118,7 +118,7 @@ describe('a fence', () => {
     expect(ranges.nodes(ALL)).toEqual({ n1: { present: 6, fenced: 5 } })
   })
 
-  test('gives the entries of members to others', () => {
+  test("reassigns the entries of the node's group members", () => {
     const ranges = new Ranges()
     const group = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: false }))
     const open = { type: 'member-open', key: group, incarnation: 1, attachment: 1, credit: 1 } as const
@@ -139,7 +139,7 @@ describe('a fence', () => {
     expect(ranges.apply(ALL, late)).toEqual(['conflict'])
   })
 
-  test('goes on where a batch brought a session and the fence', () => {
+  test('also detaches a session that was attached in the same batch', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, about('fence', 'n1', 1))
     ranges.apply(ALL, attach('z', 'n1', 2), about('fence', 'n1', 2), { type: 'sweep', key: key('a') })
@@ -148,13 +148,13 @@ describe('a fence', () => {
   })
 })
 
-describe('a session that another node has', () => {
-  test('is not given away until that node gives it up', () => {
+describe('a session held by another node', () => {
+  test('cannot be attached until that node detaches it', () => {
     const ranges = new Ranges()
     const [first] = ranges.apply(ALL, attach('a', 'n1', 1)) as { incarnation: number }[]
     ranges.effects.length = 0
     expect(ranges.apply(ALL, attach('a', 'n2', 1))).toEqual(['held'])
-    // Its connection hears that somebody else came.
+    // The current owner is notified of the competing attach.
     expect(ranges.effects).toContainEqual(expect.objectContaining({ type: 'attached', connection: 'n2/1/a' }))
     expect(ranges.attached(ALL, 'a')).toBe('n1/1/a')
     const { incarnation } = first!
@@ -164,7 +164,7 @@ describe('a session that another node has', () => {
     expect(ranges.apply(ALL, attach('a', 'n2', 1))).toMatchObject([{ type: 'attached', sessionPresent: true }])
   })
 
-  test('is given away at once where that node is fenced, before it is swept', () => {
+  test('can be attached as soon as that node is fenced, even before the sweep', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, attach('a', 'n1', 1, { will: will('w') }), about('fence', 'n1', 1))
     expect(ranges.apply(ALL, attach('a', 'n2', 1))).toMatchObject([{ type: 'attached', sessionPresent: true }])
@@ -184,7 +184,7 @@ describe('a session that another node has', () => {
 })
 
 describe('a node', () => {
-  test('that comes again fences what it was before', () => {
+  test('that returns with a new incarnation fences its previous one', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, attach('a', 'n1', 1, { will: will('w') }))
     expect(ranges.apply(ALL, about('enter', 'n1', 2))).toEqual(['done'])
@@ -194,7 +194,7 @@ describe('a node', () => {
     expect(ranges.apply(ALL, about('enter', 'n1', 1))).toEqual(['fenced'])
   })
 
-  test('that leaves is not there any more, and nothing is swept', () => {
+  test('that exits is no longer present, and needs no sweep', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, about('enter', 'n1', 1))
     ranges.work(ALL)
@@ -205,7 +205,7 @@ describe('a node', () => {
     expect(ranges.nodes(ALL)).toEqual({ n1: { present: 0, fenced: 1 } })
   })
 
-  test('owes routes in the first range alone, until that is done', () => {
+  test('has its route removal tracked only in the first range, until it is done', () => {
     const ranges = new Ranges()
     const owes = (bounds: Bounds) => readNodes(ranges.reader(bounds), bounds.start)[0]!.record.owesRoutes
     ranges.apply(LEFT, about('enter', 'n1', 1))
@@ -218,7 +218,7 @@ describe('a node', () => {
 })
 
 describe('after a split', () => {
-  test('the right part finds the nodes that have sessions there', () => {
+  test('the right half finds the nodes that hold its sessions', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, attach('a', 'n1', 1), attach('x', 'n2', 7))
     ranges.work(ALL)
@@ -229,7 +229,7 @@ describe('after a split', () => {
     expect(told).toMatchObject({ node: 'n2', present: 7 })
   })
 
-  test('a sweep that was under way goes on in both parts', () => {
+  test('a sweep in progress continues in both halves', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, attach('a', 'n1', 1), attach('x', 'n1', 1))
     ranges.apply(ALL, about('fence', 'n1', 1))
@@ -242,7 +242,7 @@ describe('after a split', () => {
 })
 
 describe('after a merge', () => {
-  test('what only the right range has fenced may act still; older incarnations may not', () => {
+  test('an incarnation that only the right range had fenced is admitted, but older ones are not', () => {
     const ranges = new Ranges()
     ranges.apply(LEFT, about('enter', 'n1', 4), about('enter', 'n2', 2), about('fence', 'n3', 1))
     ranges.apply(RIGHT, about('fence', 'n1', 4, key('m')), about('enter', 'n2', 1, key('m')))
@@ -257,7 +257,7 @@ describe('after a merge', () => {
     })
   })
 
-  test('what an older incarnation had in the right range is swept', () => {
+  test('the sessions of an older incarnation in the right range are swept', () => {
     const ranges = new Ranges()
     ranges.apply(RIGHT, attach('x', 'n1', 1, { will: will('w') }))
     ranges.apply(LEFT, about('enter', 'n1', 2))

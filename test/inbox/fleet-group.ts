@@ -6,7 +6,7 @@ import { message, TENANT } from './harness.ts'
 const LIMITS = { messagesMax: 100_000, bytesMax: 10 ** 9, dropPolicy: 'oldest', filtersMax: 10 } as const
 const OPTIONS = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
-/** A shared group's members under chaos, and what they got together. */
+/** The members of a shared group under faults, and the messages that they received. */
 export class GroupFleet {
   readonly fleet: Fleet
   readonly group: GroupKey
@@ -44,7 +44,7 @@ export class GroupDevice {
   busy = false
   owner: Owner | null = null
   readonly #all: GroupFleet
-  /** QoS 2 packet ids received and not released: the client's half. */
+  /** The client's QoS 2 state: packet ids received and not yet released. */
   readonly #held = new Set<number>()
   #life = 0
   #arrivesAt = 0
@@ -64,7 +64,7 @@ export class GroupDevice {
         ...{ cleanStart: false, expirySeconds: 0xffffffff, will: null, limits: LIMITS },
         client: { user: '', address: '', protocol: 5 },
       })
-    // It is refused soon where its range does not answer: then the client comes again.
+    // An attach fails quickly if its range is unavailable, so the client retries.
     const attached = await attach().catch(attach)
     this.owner = attached.owner
     const joined = await fleet.inbox.joinGroup(group, attached.owner, OPTIONS, LIMITS)
@@ -137,7 +137,7 @@ export class GroupDevice {
   }
 }
 
-/** Packet ids that a connection gives out. */
+/** Allocates a connection's packet ids. */
 class Ids {
   readonly #used = new Set<number>()
 
@@ -147,7 +147,7 @@ class Ids {
     return this.use(id)
   }
 
-  /** Marks an id that is owed; takes one for 0. */
+  /** Reserves a resumed id, or allocates a new one if `id` is 0. */
   use(id: number): number {
     if (id === 0) return this.take()
     this.#used.add(id)

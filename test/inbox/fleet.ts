@@ -9,15 +9,15 @@ import { TENANT } from './harness.ts'
 
 const LIMITS: InboxLimits = { messagesMax: 100_000, bytesMax: 10 ** 9, dropPolicy: 'oldest', filtersMax: 10 }
 
-/** Clients of one front end under chaos, and what they saw: the model that the promises are checked against. */
+/** The clients of one node under faults. It records what they saw, which the guarantees are checked against. */
 export class Fleet implements WillPublisher {
   readonly world: World
   readonly inbox: InboxClient
   readonly devices: Device[] = []
   readonly publishers: Publisher[] = []
-  /** What went wrong, as sentences. */
+  /** Descriptions of the violations found. */
   readonly faults: string[] = []
-  /** Payloads of wills, as often as they reached the inbox that watches. */
+  /** The payload of each will, once for every time that it reached the watching inbox. */
   readonly willsStored: string[] = []
   willsAnnounced = 0
   connections = 0
@@ -45,8 +45,8 @@ export class Fleet implements WillPublisher {
       this.inbox.insert(TENANT, { message, targets, dedup }, (error, results) => {
         if (error !== null) return reject(error)
         if (results![0] === 'ok') this.willsStored.push(Buffer.from(message.payload).toString())
-        // The host dies between publishing and saying so, now and then.
-        if (this.world.random.below(4) === 0) reject(new Error('The host died'))
+        // Sometimes the node dies after publishing the will and before confirming it.
+        if (this.world.random.below(4) === 0) reject(new Error('The node died'))
         else resolve()
       })
     })
@@ -69,12 +69,12 @@ export class Fleet implements WillPublisher {
   }
 }
 
-/** A client with a persistent session, its own state included, that comes and goes. */
+/** A reconnecting client with a persistent session and its own client-side session state. */
 export class Device {
   readonly name: string
   readonly fleet: Fleet
   readonly qos: QoS
-  /** Payloads as the application got them. */
+  /** The payloads delivered to the application. */
   readonly delivered: string[] = []
   incarnation = 0
   busy = false
@@ -83,7 +83,7 @@ export class Device {
   readonly willsDue: string[] = []
   readonly willsNever: string[] = []
   #arrivesAt = 0
-  /** QoS 2 packet ids received and not released: the client's half of the session. */
+  /** The client's QoS 2 state: packet ids received and not yet released. */
   readonly #held = new Set<number>()
   readonly #seen = new Set<number>()
   #outstanding = new Map<number, number>()
@@ -123,7 +123,7 @@ export class Device {
       fleet.faults.push(`${name} lost its session`)
     }
     if (this.incarnation !== 0 && !attached.sessionPresent) fleet.faults.push(`${name} found no session`)
-    // Whoever was here before was thrown out: its will, without a delay, fires.
+    // The previous connection was taken over, so its will, which has no delay, fires.
     if (this.owner !== null) {
       this.willsDue.push(`${name}-will-${this.wills - 1}`)
       this.#mustConflict(this.owner)
@@ -136,7 +136,7 @@ export class Device {
     this.busy = false
   }
 
-  /** The connection ends: with DISCONNECT or without, or the broker's side forgets to say so. */
+  /** Ends the connection: with DISCONNECT, without it, or without the broker detaching the session. */
   async disconnect(how: 'disconnect' | 'lost' | 'silent'): Promise<void> {
     const { owner } = this
     this.#life++
@@ -172,8 +172,8 @@ export class Device {
     const { sequence, packetId, dup, released } = entry
     const fault = (what: string) => this.fleet.faults.push(`${this.name} ${sequence}: ${what}`)
     if (this.#outstanding.has(packetId)) fault(`packet id ${packetId} is in use twice`)
-    if (this.#outstanding.size >= credit) fault('more than its credit')
-    if (!dup && this.#seen.has(sequence)) fault('comes again without DUP')
+    if (this.#outstanding.size >= credit) fault('more entries in flight than its credit')
+    if (!dup && this.#seen.has(sequence)) fault('was redelivered without DUP')
     this.#outstanding.set(packetId, sequence)
     this.#seen.add(sequence)
     this.#sentUpTo = Math.max(this.#sentUpTo, sequence)
@@ -207,7 +207,7 @@ export class Device {
     feed.acknowledge(sequence)
   }
 
-  /** The connection takes its time, keeps order, and ends at any point. */
+  /** Simulates the connection: it delays packets, keeps their order, and may end at any point. */
   #arrive(life: number, work: () => void): void {
     const { world } = this.fleet
     this.#arrivesAt = Math.max(this.#arrivesAt, world.elapsedMs + world.random.below(30))
@@ -232,10 +232,10 @@ export class Device {
   }
 }
 
-/** Publishes numbered messages to every device; repeats those of QoS 2 whose answer it claims to have missed. */
+/** Publishes numbered messages to every device, and resends some QoS 2 messages as if it had missed the response. */
 export class Publisher {
   readonly name: string
-  /** Payloads answered, for each device. */
+  /** The acknowledged payloads, by device. */
   readonly acknowledged = new Map<string, string[]>()
   readonly fleet: Fleet
   open = 0
@@ -262,7 +262,7 @@ export class Publisher {
     const message = toMessage(payload, this.name, qos)
     const dedup = qos === 2 ? await this.#number(packetId) : null
     await this.#insert(message, devices, dedup, 'ok')
-    // The front end died before it could answer: the client sends it again.
+    // Simulate a node that died before responding, so that the client resends the message.
     if (dedup !== null && this.fleet.world.random.below(3) === 0) {
       const again = await this.fleet.inbox.receive(this.#owner!, packetId)
       if (!again.repeated || again.number !== dedup.number) this.fleet.faults.push(`${payload} has two numbers`)

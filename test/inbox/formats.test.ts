@@ -114,7 +114,7 @@ frozen<Command>(
   commands,
 )
 
-test('every replica, of whatever build, gives a publisher to the same member', () => {
+test('every release assigns a publisher to the same member', () => {
   const members = ['c1', 'c2', 'c3', 'c4'].map((inbox) => ({ inbox }))
   expect(['p1', 'p2', 'p3', 'p4', 'p5'].map((publisher) => rendezvous(publisher, members).inbox)).toEqual([
     'c2',
@@ -140,7 +140,7 @@ frozen(
   },
 )
 frozen<records.Tally>(
-  'the tally of a queue on disk',
+  'the state of a queue on disk',
   { encode: records.encodeTally, decode: records.decodeTally },
   {
     tally: [
@@ -164,7 +164,7 @@ frozen<records.StoredWill>(
   },
 )
 frozen<records.Numbers>(
-  'numbers of publishes on disk',
+  'publish numbers on disk',
   { encode: records.encodeNumbers, decode: records.decodeNumbers },
   {
     numbers: [
@@ -181,7 +181,7 @@ frozen<records.Numbers>(
   },
 )
 frozen<records.Marks>(
-  'marks of a publisher on disk',
+  'deduplication marks on disk',
   { encode: records.encodeMarks, decode: records.decodeMarks },
   { marks: [{ floor: 300, lastMs: MS, seen: [301, 700] }, '01ac0280d095ffbc3102018f03'] },
 )
@@ -205,14 +205,14 @@ frozen<Group>(
       { turn: 1, returned: 300, members: [{ ...groupMember, waiting: 0, waitsFrom: 0 }] },
       '0101ac0201026332ac0206010e0000000502783202026e3190030503',
     ],
-    'group with a line': [
+    'group with a backlog': [
       { turn: 1, returned: 300, members: [{ ...groupMember, waiting: 7, waitsFrom: 301 }] },
       '0101ac0201026332ac0206010e0000000502783202026e319003050307ad02',
     ],
   },
 )
 frozen<NodeRecord>(
-  'what a node may have, on disk',
+  'a node record on disk',
   { encode: encodeNode, decode: decodeNode },
   { node: [{ present: 4, fenced: 3, swept: key, owesRoutes: true }, '01040303057400633100'] },
 )
@@ -237,7 +237,7 @@ const entry: FeedEntry = {
 }
 const released = { ...entry, qos: 2, released: true, message: null, retain: false, standing: false } as const
 frozen<FeedEntry>(
-  'an entry of a queue on disk',
+  'a queue entry on disk',
   {
     encode: (value) => (value.message === null ? RELEASED_VALUE : encodeEntry(value.message, value)),
     decode: (value) => decodeEntry(300, 0, false, value),
@@ -279,7 +279,7 @@ frozen('keys', KEY, {
   "ordered group's inbox": [Buffer.from(schema.groupInbox({ ...group, ordered: true })), '016f672f612f2b'],
 })
 
-// --- questions and answers
+// --- queries and responses
 
 const subscriptions = [{ filter: 'a/+', options, pending: true }]
 const attached = { attachment: 2, sessionPresent: true, subscriptions, previous: { connection: 'x0', node: 'n2' } }
@@ -317,7 +317,7 @@ const responses: EachType<Extract<Response, { type: string }>> = {
     '01010902047479706506066f70656e6564046f776564080109090873657175656e636504ac02087061636b65744964040003716f73040103647570020872656c656173656402076d657373616765090805746f7069630603612f62077061796c6f61640702686903716f7304010672657461696e030a70726f70657274696573070201010d6578706972795365636f6e647304ac020974696d657374616d7004808080adf9e78b03097075626c6973686572060270310672657461696e03087374616e64696e67030f737562736372697074696f6e4964730802040504ac02',
   ],
 }
-frozen('the answer to a command', STRUCTURED, responses)
+frozen('a command response', STRUCTURED, responses)
 const queries: EachType<Query> = {
   head: [{ type: 'head', key }, '010109020474797065060468656164036b657907057400633100'],
   open: [
@@ -339,7 +339,7 @@ const queries: EachType<Query> = {
   filters: [{ type: 'filters', key }, '010109020474797065060766696c74657273036b657907057400633100'],
   queue: [{ type: 'queue', key }, '01010902047479706506057175657565036b657907057400633100'],
 }
-frozen('a question', STRUCTURED, queries)
+frozen('a query', STRUCTURED, queries)
 const head: InboxHead = {
   ...{ tenant: 't' as TenantId, inbox: 'c1' as InboxId, incarnation: 300, connection: 'x1', node: 'n1', user: 'u' },
   ...{ address: '::1', protocol: 5, expirySeconds: 60, detachedAtMs: MS, subscriptions: 4 },
@@ -378,7 +378,7 @@ const answers: EachType<Extract<Answer, { type: string }>> = {
     '01010903047479706506057175657565086d65737361676573040505627974657304d804',
   ],
 }
-frozen('its answer', STRUCTURED, answers)
+frozen('a query result', STRUCTURED, answers)
 
 // --- between nodes
 
@@ -393,7 +393,7 @@ const letters: EachType<Letter> = {
   ],
 }
 frozen<Letter>(
-  "a letter to a range's leader",
+  'a watch request',
   {
     encode: (letter) => {
       const writer = new LetterWriter()
@@ -438,17 +438,21 @@ const newsOf = (format: number): Format<News> => ({
   },
   decode: (bytes) => readNews(bytes)[0],
 })
-frozen("news of a range's leader", newsOf(1), news)
-frozen('news in format 2', newsOf(2), {
+frozen('feed updates in format 1', newsOf(1), news)
+frozen('feed updates in format 2', newsOf(2), {
   tail: [{ ...news.tail[0], incarnation: 7 }, '0202057400633100ac0207'],
   grown: [{ ...news.grown[0], incarnation: 7 }, `02${news.grown[1].slice(2)}07`],
 })
-frozen('news in format 3', newsOf(3), {
+frozen('feed updates in format 3', newsOf(3), {
   attached: [{ ...news.attached[0], attachment: 7 }, `03${news.attached[1].slice(2)}07`],
 })
 const asking = onChannel({ ...FEED.request })
-frozen('who asks for news', { ...asking, encode: null }, { first: [{ number: 2 ** 40, format: 1 }, '010000000000'] })
-frozen('who asks for news', asking, { second: [{ number: 2 ** 40, format: 2 }, '010000000000 02'] })
+frozen(
+  'a feed stream request',
+  { ...asking, encode: null },
+  { first: [{ number: 2 ** 40, format: 1 }, '010000000000'] },
+)
+frozen('a feed stream request', asking, { second: [{ number: 2 ** 40, format: 2 }, '010000000000 02'] })
 
 function writeNews(writer: NewsWriter, each: News): void {
   switch (each.type) {

@@ -24,7 +24,7 @@ class Team {
     this.limits = { ...LIMITS, ...limits }
   }
 
-  /** As clients name the group. */
+  /** The group's shared subscription filter, as clients write it. */
   get filter(): string {
     const { ordered, group, filter } = this.group
     return `${ordered ? '$oshare' : '$share'}/${group}/${filter}`
@@ -55,7 +55,7 @@ function ownerOf(publisher: string, members: readonly string[]): string {
   ).inbox
 }
 
-/** One whose messages go to that member. */
+/** Returns a publisher whose messages hash to that member. */
 function publisherOf(member: string, members: readonly string[]): string {
   for (let i = 0; ; i++) if (ownerOf(`p${i}`, members) === member) return `p${i}`
 }
@@ -63,7 +63,7 @@ function publisherOf(member: string, members: readonly string[]): string {
 const payloads = ({ client }: Member) => client.got.map(({ message }) => text(message))
 
 describe('a group', () => {
-  test('has as many members as its tenant allows', async () => {
+  test('enforces the member limit of its tenant', async () => {
     const { world, group } = new Team()
     const limits = { ...LIMITS, groupMembersMax: 2 }
     const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -71,13 +71,13 @@ describe('a group', () => {
     for (const owner of owners) await world.inbox.joinGroup(group, owner, options, limits)
     const late = await world.owner('c', { limits })
     await expect(world.inbox.joinGroup(group, late, options, limits)).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
-    // Who is in it may change its subscription, or make room.
+    // An existing member can still change its subscription, or leave to free a place.
     await world.inbox.joinGroup(group, owners[0]!, options, limits)
     await world.inbox.leaveGroup(group, owners[0]!)
     await world.inbox.joinGroup(group, late, options, limits)
   })
 
-  test('lives from its first member to its last', async () => {
+  test('exists from the first join until the last member leaves', async () => {
     const { world, ...team } = new Team()
     const [a, b] = [await world.owner('a'), await world.owner('b')]
     const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -86,7 +86,7 @@ describe('a group', () => {
     expect(await world.inbox.joinGroup(team.group, b, options, LIMITS)).toEqual({ ...first, created: false })
     expect(await world.inbox.leaveGroup(team.group, a)).toEqual({ ended: null })
     expect(await world.inbox.leaveGroup(team.group, a)).toEqual({ ended: null })
-    // Nobody is online: it waits.
+    // No member is online, so the message is queued.
     const target = {
       inbox: first.inbox,
       incarnation: first.incarnation,
@@ -100,13 +100,13 @@ describe('a group', () => {
     expect(await world.inbox.leaveGroup(team.group, b)).toEqual({
       ended: { inbox: first.inbox, incarnation: first.incarnation },
     })
-    expect(world.keys).toBe(keys - 3) // tally, group, entry
+    expect(world.keys).toBe(keys - 3) // queue state, group, entry
     expect(world.inbox.stats().queuedMessages).toBe(0)
     expect(await world.insert('m', [target])).toEqual(['absent'])
     expect((await world.inbox.joinGroup(team.group, a, options, LIMITS)).incarnation).toBeGreaterThan(first.incarnation)
   })
 
-  test('a late leave of an older session does not take a newer one out', async () => {
+  test('a late leave of an older session does not remove a newer one', async () => {
     const team = new Team()
     const old = await team.join('a')
     const renewed = await team.world.owner('a', { cleanStart: true })
@@ -116,7 +116,7 @@ describe('a group', () => {
     expect(await team.put('m')).toBe('ok')
   })
 
-  test('each entry goes to one member, in turn, under its credit; as its subscription asks', async () => {
+  test('assigns each entry to one member, round robin, within its credit and with its subscription options', async () => {
     const team = new Team()
     const a = await team.join('a', { credit: 2 })
     const b = await team.join('b', { credit: 3 }, 1)
@@ -140,7 +140,7 @@ describe('a group', () => {
     expect(team.world.inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0 })
   })
 
-  test('what a member leaves behind goes to the others, first in line', async () => {
+  test('gives the entries of a departed member to the others, ahead of newer ones', async () => {
     const team = new Team()
     const a = await team.join('a', { credit: 3 })
     for (let i = 1; i <= 5; i++) await team.put(`${i}`)
@@ -154,7 +154,7 @@ describe('a group', () => {
     expect(payloads(again)).toEqual([])
   })
 
-  test('what comes after a member has left waits for nobody, though its range does not hear of it at once', async () => {
+  test('delivers messages published after a member has left, even if its close is committed late', async () => {
     const team = new Team()
     const a = await team.join('a')
     const b = await team.join('b')
@@ -166,7 +166,7 @@ describe('a group', () => {
     expect(payloads(b).toSorted()).toEqual(['1', '2'])
   })
 
-  test('a connection that is a member again stays one, though its leaving is said late', async () => {
+  test('a connection that has rejoined stays a member when its earlier close is retried', async () => {
     const team = new Team()
     const a = await team.join('a')
     team.world.failNext('member-close')
@@ -177,27 +177,27 @@ describe('a group', () => {
     expect(again.seen).toEqual(['1'])
   })
 
-  test.each(['it is away', 'it was there'])(
-    'a member whose session has ended goes, though the node that was to see to it has crashed: %s',
+  test.each(['while offline', 'while connected'])(
+    'a member whose session has ended is removed, although the responsible node crashed: %s',
     async (how) => {
       const team = new Team()
       const a = await team.join('a')
-      if (how === 'it is away') await team.world.detach(a.owner)
-      // The harness takes nothing back.
+      if (how === 'while offline') await team.world.detach(a.owner)
+      // The harness does not remove the member itself.
       await team.world.inbox.remove(a.owner)
       await team.put('1')
       const b = await team.join('b')
       for (const payload of ['2', '3']) await team.put(payload)
       await team.world.advance(300_000)
       expect(payloads(b).toSorted()).toEqual(['1', '2', '3'])
-      // The last one takes the group along.
+      // Removing the last member ends the group.
       await team.world.inbox.remove(b.owner)
       await team.world.advance(300_000)
       expect(await team.put('4')).toBe('absent')
     },
   )
 
-  test('one that has unsubscribed goes too, though its node has crashed before it took it out; who is away stays', async () => {
+  test('a member that has unsubscribed is removed although its node crashed, and an offline member stays', async () => {
     const team = new Team()
     const [gone, away] = [await team.join('a'), await team.join('b')]
     await team.world.inbox.unsubscribe(gone.owner, [team.filter])
@@ -206,11 +206,11 @@ describe('a group', () => {
     expect(await team.put('1')).toBe('ok')
     await team.world.inbox.leaveGroup(GROUP, away.owner)
     expect(await team.put('2')).toBe('absent')
-    // What nobody gets is counted.
+    // Undelivered messages are counted.
     expect(team.world.drops).toEqual([`${team.target!.inbox} session-ended 1`])
   })
 
-  test('a member that was taken over gets its entries again, as anyone', async () => {
+  test('a member that was taken over receives its entries again', async () => {
     const team = new Team()
     const a = await team.join('a')
     await team.put('1')
@@ -222,7 +222,7 @@ describe('a group', () => {
     expect(team.world.inbox.stats().queuedMessages).toBe(1)
   })
 
-  test('its feed ends with the takeover, whether or not the new owner opens one', async () => {
+  test('a takeover ends the feed, whether or not the new owner opens one', async () => {
     const team = new Team()
     const a = await team.join('a')
     await team.world.owner('a')
@@ -230,7 +230,7 @@ describe('a group', () => {
     expect(a.client.lostBy).toBe('taken-over')
   })
 
-  test('acknowledgements that wait count before the member leaves', async () => {
+  test('pending acknowledgements are applied before the member leaves', async () => {
     const team = new Team()
     const a = await team.join('a')
     await team.put('1')
@@ -240,7 +240,7 @@ describe('a group', () => {
     expect(payloads(await team.join('b'))).toEqual(['2'])
   })
 
-  test('one that comes back with less credit gets no more than that', async () => {
+  test('a member that returns with less credit is assigned no more than that', async () => {
     const team = new Team()
     await team.join('a', { credit: 5 })
     for (let i = 1; i <= 5; i++) await team.put(`${i}`)
@@ -248,7 +248,7 @@ describe('a group', () => {
     expect(payloads(again)).toEqual(['1', '2'])
   })
 
-  test('QoS 2 past PUBREC waits for the same member, with its packet id', async () => {
+  test('QoS 2 after PUBREC waits for the same member, with its packet id', async () => {
     const team = new Team()
     const a = await team.join('a')
     const b = await team.join('b')
@@ -271,7 +271,7 @@ describe('a group', () => {
     expect(team.world.inbox.stats().queuedMessages).toBe(2)
   })
 
-  test('with packet ids from the front end: QoS 2 is bound before it is sent, and goes to nobody else', async () => {
+  test('with packet ids from the MQTT layer, QoS 2 is bound before it is sent and goes to no other member', async () => {
     const team = new Team()
     const free: number[] = []
     let next = 50_000
@@ -290,14 +290,14 @@ describe('a group', () => {
       [50_000, true, '1'],
       [50_001, true, '3'],
     ])
-    // The session ends: nobody gets them [MQTT-4.8.2-5].
+    // The session ends, so no other member receives them [MQTT-4.8.2-5].
     await team.world.inbox.leaveGroup(GROUP, again.owner)
     await team.world.settle()
     expect(payloads(b)).toEqual(['2'])
     expect(team.world.inbox.stats().queuedMessages).toBe(1)
   })
 
-  test('a member that opens its feed again keeps what it has: nothing comes twice', async () => {
+  test('a member that reopens its feed keeps its entries and receives no duplicates', async () => {
     const team = new Team()
     const free: number[] = []
     const packetIds = { take: () => 50_000, free: (id: number) => void free.push(id) }
@@ -314,7 +314,7 @@ describe('a group', () => {
     expect(free).toEqual([50_000])
   })
 
-  test('an id whose commit is in doubt is tried again, before later ones, and given to no other entry', async () => {
+  test('a packet id whose commit has an unknown outcome is retried before later ones, and is not reused', async () => {
     const team = new Team()
     const free: number[] = []
     let next = 50_000
@@ -354,7 +354,7 @@ describe('a group', () => {
     expect(free).toEqual([50_000])
   })
 
-  test('no packet id is taken before every group of the session has said what is owed', async () => {
+  test('no packet id is allocated until every group of the session has resumed its deliveries', async () => {
     const world = new World().start()
     const groups = ['one', 'two'].map((group): GroupKey => ({ ...GROUP, group }))
     const events: string[] = []
@@ -385,7 +385,7 @@ describe('a group', () => {
     expect(events).toEqual(['1 owed', 'take', '0 new'])
   })
 
-  test('a feed of one that is no member is closed: other groups of the session do not wait for it', async () => {
+  test('the feed of a non-member is closed, and does not block the other groups of the session', async () => {
     const team = new Team()
     const packetIds = { take: () => 50_000, free: () => {} }
     const a = await team.join('a', { packetIds })
@@ -398,7 +398,7 @@ describe('a group', () => {
     expect(payloads(a)).toEqual(['1'])
   })
 
-  test('what a member has at QoS 2 as it leaves is completed [MQTT-3.10.4-3], and its packet id free', async () => {
+  test('QoS 2 deliveries in flight are completed when a member leaves [MQTT-3.10.4-3], and their ids are freed', async () => {
     const team = new Team()
     const free: number[] = []
     let next = 50_000
@@ -415,7 +415,7 @@ describe('a group', () => {
     expect(free.sort()).toEqual([50_000, 50_001, 50_002])
   })
 
-  test('QoS 0 goes to a member that is here, or nowhere', async () => {
+  test('QoS 0 goes to a connected member or is dropped', async () => {
     const team = new Team()
     const a = await team.join('a')
     expect(await team.put('1', 0)).toBe('ok')
@@ -424,7 +424,7 @@ describe('a group', () => {
     expect(await team.put('2', 0)).toBe('dropped')
   })
 
-  test('QoS 1 for a member that was granted QoS 0 is done when it is sent', async () => {
+  test('QoS 1 for a member with a QoS 0 subscription is complete once it is sent', async () => {
     const team = new Team()
     const a = await team.join('a', {}, 0)
     await team.put('1', 1)
@@ -433,7 +433,7 @@ describe('a group', () => {
     expect(team.world.inbox.stats().queuedMessages).toBe(0)
   })
 
-  test('at its limit the oldest that nobody has gives way', async () => {
+  test('a full queue drops its oldest unassigned entry', async () => {
     const team = new Team()
     const limits = { ...LIMITS, messagesMax: 4 }
     const owner = await team.world.attach('a', { limits })
@@ -451,7 +451,7 @@ describe('a group', () => {
 })
 
 describe.each([false, true])('a full queue, ordered %s', (ordered) => {
-  test('gives up the oldest, also of those that a member has given back', async () => {
+  test('drops the oldest entries, including those that a member has returned', async () => {
     const team = new Team({ ...GROUP, ordered }, { messagesMax: 20 })
     const { owner } = await team.join('a', { credit: 5 })
     for (let i = 1; i <= 20; i++) await team.put(`${i}`)
@@ -466,7 +466,7 @@ describe.each([false, true])('a full queue, ordered %s', (ordered) => {
   })
 })
 
-test('a group keeps to the limits that it was given last, and comes down to them little by little', async () => {
+test('a group uses the most recent limits, and shrinks to them gradually', async () => {
   const team = new Team(GROUP, { messagesMax: 5_000 })
   const { owner } = await team.join('a')
   await team.world.detach(owner)
@@ -483,7 +483,7 @@ test('a group keeps to the limits that it was given last, and comes down to them
 })
 
 describe('an ordered group', () => {
-  test('whose newest are to give way takes them from who has no room, not from the others', async () => {
+  test('with the drop policy newest drops from the longest backlog, not from other members', async () => {
     const team = new Team(ORDERED, { messagesMax: 20, dropPolicy: 'newest' })
     const [stuck, quick] = [await team.join('a', { credit: 2 }), await team.join('b')]
     quick.client.auto = true
@@ -496,12 +496,12 @@ describe('an ordered group', () => {
     stuck.client.auto = true
     for (const { sequence } of [...stuck.client.got]) stuck.client.feed.acknowledge(sequence)
     for (let i = 0; i < 20; i++) await team.world.advance(100)
-    // The first ones, without a gap.
+    // The oldest messages remain, without a gap.
     expect(payloads(stuck)).toEqual(Array.from({ length: 15 }, (_, i) => `${i + 1}`))
     expect(team.world.inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0, drops: 7 })
   })
 
-  test('keeps each publisher with one member, in order, whatever the credit of others', async () => {
+  test('keeps each publisher with one member, in order, regardless of the credit of others', async () => {
     const team = new Team(ORDERED)
     const members = [
       await team.join('a', { credit: 2 }),
@@ -527,7 +527,7 @@ describe('an ordered group', () => {
     expect(team.world.inbox.stats().queuedMessages).toBe(0)
   })
 
-  test('keeps the order of a publisher also behind more than one command looks at', async () => {
+  test('keeps the order of a publisher behind a backlog larger than one command processes', async () => {
     const team = new Team(ORDERED)
     const limits = { ...LIMITS, messagesMax: 2_000 }
     const members = await Promise.all(
@@ -543,7 +543,7 @@ describe('an ordered group', () => {
       client.feed.acknowledge(client.got.at(-1)!.sequence)
       await team.world.advance(100)
     }
-    // Publishers of the one and of the other.
+    // One publisher for each member.
     const [slow, quick] = members.map(({ owner: { inbox } }) => publisherOf(inbox, ['a', 'b']))
     const waiting = Array.from({ length: 1_025 }, (_, i) => message(`${i}`, { publisher: slow! }))
     await Promise.all(waiting.map((each) => team.world.insert(each, [team.target!])))
@@ -565,11 +565,11 @@ describe('an ordered group', () => {
     )
   })
 
-  test('what waits for a member that has no room follows its publishers, in order, as members come and go', async () => {
+  test('a backlog follows its publishers, in order, as members join and leave', async () => {
     const team = new Team(ORDERED)
     const members = [await team.join('a', { credit: 1 }), await team.join('b', { credit: 1 })]
     const names = ['a', 'b', 'c']
-    // At first of a, then of c.
+    // A publisher that hashes to a at first, and to c once c has joined.
     const moving = Array.from({ length: 200 }, (_, i) => `p${i}`).find(
       (publisher) => ownerOf(publisher, ['a', 'b']) === 'a' && ownerOf(publisher, names) === 'c',
     )!
@@ -590,7 +590,7 @@ describe('an ordered group', () => {
   })
 
   test.each([false, true])(
-    'one that acknowledges nothing fills its own part of the queue: the others get all that is theirs, ordered %s',
+    'a member that stops acknowledging fills only its share of the queue, and the others receive theirs, ordered %s',
     async (ordered) => {
       const team = new Team({ ...GROUP, ordered })
       const [stuck, quick] = [await team.join('a', { credit: 10_000 }), await team.join('b', { credit: 10_000 })]
@@ -615,7 +615,7 @@ describe('an ordered group', () => {
     },
   )
 
-  test('a member that acknowledges nothing for long gives its share to others, in order, until it does', async () => {
+  test('a member that stays silent too long loses its share to the others, in order, until it acknowledges', async () => {
     const team = new Team(ORDERED)
     const [a, b] = [await team.join('a', { credit: 2, silenceMs: 60_000 }), await team.join('b', { silenceMs: 60_000 })]
     const publisher = publisherOf('a', ['a', 'b'])
@@ -635,7 +635,7 @@ describe('an ordered group', () => {
       ['1', '2', '5'],
       ['1', '2', '3', '4'],
     ])
-    // Who acknowledges now and then is heard of.
+    // An occasional acknowledgement is enough to count as active.
     for (const { client } of [a, b]) for (const { sequence } of client.got) client.feed.acknowledge(sequence)
     for (let i = 6; i < 10; i++) {
       await team.put(`${i}`, 1, publisher)
@@ -648,7 +648,7 @@ describe('an ordered group', () => {
     expect(team.world.inbox.stats().queuedMessages).toBe(0)
   })
 
-  test('nor is it given QoS 0 then: that goes to others, or nowhere', async () => {
+  test('a silent member receives no QoS 0 either: those messages go to others or are dropped', async () => {
     const team = new Team(ORDERED)
     const a = await team.join('a', { silenceMs: 1_000 })
     const publisher = publisherOf('a', ['a', 'b'])
@@ -661,7 +661,7 @@ describe('an ordered group', () => {
   })
 
   test.each([false, true])(
-    'begins behind all that has given way while nobody was there, ordered %s',
+    'resumes after the entries that were dropped while no member was online, ordered %s',
     async (ordered) => {
       const team = new Team({ ...GROUP, ordered })
       const { owner } = await team.join('a')
@@ -674,7 +674,7 @@ describe('an ordered group', () => {
     },
   )
 
-  test('a member that goes moves only its own publishers', async () => {
+  test('a member that leaves moves only its own publishers', async () => {
     const team = new Team(ORDERED)
     const members = [await team.join('a'), await team.join('b'), await team.join('c')]
     for (let p = 0; p < 20; p++) await team.put(`${p}`, 1, `p${p}`)

@@ -35,7 +35,7 @@ import type { Peers } from '../../src/rpc/index.ts'
 export const TENANT = 'acme' as TenantId
 export const START_MS = 1_700_000_000_000
 
-/** Time that stands still until it is told. */
+/** A clock that advances only when the test advances it. */
 export class TestClock implements Clock {
   nowMs = START_MS
   #timers: { atMs: number; callback: () => void }[] = []
@@ -56,7 +56,7 @@ export class TestClock implements Clock {
     }
   }
 
-  /** Moves on, and calls what is due. */
+  /** Advances the time and fires the timers that are due. */
   advance(ms: number): void {
     this.nowMs += ms
     for (;;) {
@@ -89,13 +89,13 @@ export const LIMITS: InboxLimits = { messagesMax: 1_000, bytesMax: 1_000_000, dr
 
 let lives = 0
 
-/** What a front end sees of a feed. */
+/** Records what a connection receives from a feed. */
 export class Client implements FeedSink {
   readonly got: FeedEntry[] = []
-  /** Entries of each call. */
+  /** The number of entries in each call. */
   readonly calls: number[] = []
   lostBy: string | null = null
-  /** Acknowledges QoS 1 as it comes. */
+  /** If true, QoS 1 entries are acknowledged as they arrive. */
   auto = false
   feed!: Feed
 
@@ -111,20 +111,20 @@ export class Client implements FeedSink {
     this.lostBy = reason
   }
 
-  /** As `payload`, with `+` behind it where DUP is set and `!` where PUBREL is owed. */
+  /** The received payloads, followed by `+` if DUP is set and `!` if PUBREL is due. */
   get seen(): string[] {
     return this.got.map((entry) => `${text(entry.message)}${entry.dup ? '+' : ''}${entry.released ? '!' : ''}`)
   }
 }
 
-/** Memory that a restart finds again. */
+/** An in-memory engine whose data survives a restart. */
 export function lastingEngine(): MemoryEngine {
   const engine = new MemoryEngine()
   ;(engine as { persistent: boolean }).persistent = true
   return engine
 }
 
-/** The service on a store in memory, cut into ranges, every entry read back from its bytes. */
+/** The inbox service on an in-memory store with several ranges. Every log entry is encoded and decoded. */
 export class World implements WillPublisher {
   readonly clock = new TestClock()
   readonly engine: MemoryEngine
@@ -134,17 +134,17 @@ export class World implements WillPublisher {
   readonly ended: { inbox: string; incarnation: number; filters: string[]; groups: GroupKey[] }[] = []
   readonly drops: string[] = []
   leads = true
-  /** Wills are refused while it is true. */
+  /** While true, publishing a will fails. */
   failWills = false
-  /** Wills wait for this. */
+  /** Publishing a will waits for this promise. */
   holdWills: Promise<void> = Promise.resolve()
   readonly #life = ++lives
   #connections = 0
 
-  /** The way to the ranges, for others. */
+  /** The range client, for use by other simulated nodes. */
   ranges!: InboxRanges
 
-  /** @param peers of a node that has others */
+  /** @param peers the links to other nodes, if there are any */
   constructor(engine = new MemoryEngine(), splits: readonly string[] = ['h', 'p'], peers?: Peers) {
     this.engine = engine
     const defer = (callback: () => void) => void setImmediate(callback)
@@ -152,7 +152,7 @@ export class World implements WillPublisher {
     const { clock } = this
     this.store = new Store({
       ...{ engine, clock, random, storeId: 'n1', log: silentLogger, defer, decodeAlways: true },
-      // Time stands still here.
+      // Time does not advance here.
     })
     const initialSplits = splits.map((at) => inboxStart(TENANT, at as InboxId))
     this.inbox = createInbox({
@@ -166,7 +166,7 @@ export class World implements WillPublisher {
     })
   }
 
-  /** Ranges that it says it leads. */
+  /** The ranges that this node reports as led by it. */
   get led(): readonly RangeDescriptor[] {
     return this.leads ? this.store.ranges().map(({ descriptor }) => descriptor) : []
   }
@@ -191,7 +191,7 @@ export class World implements WillPublisher {
     this.ended.push({ inbox: key.inbox, incarnation, filters, groups: [...groups] })
   }
 
-  /** As the node does it, without the route. */
+  /** Removes the member as a node does, except that there is no route to remove. */
   async memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void> {
     await this.inbox.leaveGroup(group, key, incarnation)
   }
@@ -256,18 +256,18 @@ export class World implements WillPublisher {
     return client
   }
 
-  /** The next command of this type is not answered in time. */
+  /** Makes the next command of this type time out. */
   failNext(type: string): void {
     const { ranges } = this
     const { mutateWith } = ranges
     ranges.mutateWith = (key, command, done, ...rest) => {
       if (command.type !== type) return mutateWith.call(ranges, key, command, done, ...rest)
       ranges.mutateWith = mutateWith
-      done(new BrokerError('TIMEOUT', 'No answer'), null, 0)
+      done(new BrokerError('TIMEOUT', 'No response'), null, 0)
     }
   }
 
-  /** A new process on what this one's disk holds. */
+  /** Starts a new process on this one's stored data. */
   async restart(): Promise<World> {
     await this.store.close()
     const next = new World(this.engine)
@@ -275,12 +275,12 @@ export class World implements WillPublisher {
     return next
   }
 
-  /** Lets everything run that does not wait for time. */
+  /** Runs all pending work that does not wait for a timer. */
   async settle(): Promise<void> {
     for (let i = 0; i < 20; i++) await new Promise((resolve) => setImmediate(resolve))
   }
 
-  /** Time passes; then what is due runs, however many slices it takes. */
+  /** Advances the time, then runs all due work to completion. */
   async advance(ms: number): Promise<void> {
     this.clock.advance(ms)
     await this.settle()
@@ -290,7 +290,7 @@ export class World implements WillPublisher {
     }
   }
 
-  /** Of inboxes and timers; not the heads of the three ranges' time indexes, nor what they know of nodes. */
+  /** Number of inbox and timer keys, excluding the three ranges' time index heads and node records. */
   get keys(): number {
     const cursor = this.engine.cursor('inbox', {})
     let count = 0

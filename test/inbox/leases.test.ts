@@ -18,7 +18,7 @@ function range(id: string, version: number, start?: string, end?: string, store 
   }
 }
 
-/** Wall clock and monotonic one may part. */
+/** A test clock whose wall time and monotonic time can diverge. */
 class Clocks extends TestClock {
   jumpedMs = 0
   sleptMs = 0
@@ -32,7 +32,7 @@ class Clocks extends TestClock {
   }
 }
 
-/** One front end; the leader of its ranges is the test. */
+/** One lease-holding node. The test acts as the leader of its ranges. */
 class Front {
   readonly clock = new Clocks()
   readonly asks: { range: string; ask: Ask }[] = []
@@ -96,7 +96,7 @@ class Front {
     this.leases.addOwner(connection, { key: Buffer.from(key), nodeIncarnation, lost, suspend })
   }
 
-  /** Answers what was asked since the last time. */
+  /** Responds to all lease requests since the last call. */
   answer(answer: { type: 'granted'; forMs: number } | { type: 'refused'; reason: 'fenced' | 'version' }): void {
     for (const { range: of, ask } of this.asks.splice(0)) {
       const { holder, incarnation } = ask
@@ -123,8 +123,8 @@ const code = (promise: Promise<void>) =>
     (error: { code: string }) => error.code,
   )
 
-describe('a front end', () => {
-  test('says that it is here, and closes what it has before its lease ends', () => {
+describe('a lease holder', () => {
+  test('registers its incarnation, and closes its connections before its lease ends', () => {
     const front = new Front()
     front.grant()
     expect(front.commands).toMatchObject([{ type: 'enter', node: 'n1', incarnation: 5 }])
@@ -137,7 +137,7 @@ describe('a front end', () => {
     expect(front.leases.closed).toBe(1)
   })
 
-  test('that stood still closes before it acts: when somebody looks, not at its next tick', () => {
+  test('that was paused closes its connections at the first lease check, not at its next tick', () => {
     const front = new Front()
     front.grant()
     front.owns('c', 'x')
@@ -149,7 +149,7 @@ describe('a front end', () => {
     expect(front.lost).toEqual(['c'])
   })
 
-  test('closes where the machine slept, which no monotonic clock shows', () => {
+  test('closes its connections after a machine suspend, which the monotonic clock does not show', () => {
     const front = new Front()
     front.grant()
     front.owns('c', 'x')
@@ -171,7 +171,7 @@ describe('a front end', () => {
     expect(front.leases.held).toBe(1)
   })
 
-  test('attaches wait for a lease, and are refused where none comes', async () => {
+  test('makes attaches wait for a lease, and rejects them if none is granted', async () => {
     const front = new Front()
     const first = code(front.leases.ready(Buffer.from('x'), 4_000))
     front.grant()
@@ -182,7 +182,7 @@ describe('a front end', () => {
     expect(await second).toBe('UNAVAILABLE')
   })
 
-  test('held for gone it closes all, takes a new incarnation, and attaches nothing until its routes are made', async () => {
+  test('that is fenced closes everything, takes a new incarnation, and attaches nothing until its routes are restored', async () => {
     const front = new Front()
     front.grant()
     front.owns('c', 'x')
@@ -199,7 +199,7 @@ describe('a front end', () => {
     expect(await attach).toBe('ready')
   })
 
-  test('whose number is known to be gone takes the next one, until one is new', () => {
+  test('whose incarnation is already fenced takes the next one, until one is accepted', () => {
     const front = new Front()
     front.enterAnswer = 'fenced'
     front.grant()
@@ -211,7 +211,7 @@ describe('a front end', () => {
     expect(front.leases.incarnation).toBe(7)
   })
 
-  test('alone it holds whatever the clock does', () => {
+  test('that is standalone keeps its lease whatever the clock does', () => {
     const front = new Front()
     front.lonely = true
     front.leases.tick()
@@ -224,12 +224,12 @@ describe('a front end', () => {
     expect(front.lost).toEqual([])
   })
 
-  test('after a split has the lease of before for both parts, and asks for both', () => {
+  test("uses the parent's lease for both halves of a split, and requests a lease for each", () => {
     const front = new Front()
     front.grant()
     front.owns('left', 'a')
     front.owns('right', 'z')
-    // Of one part alone nobody knows where the keys went.
+    // With only one half known, the owner of the other keys is unknown.
     front.landscape = [range('r', 2, undefined, 'm')]
     front.pass(1_000)
     expect(front.leases.holds(Buffer.from('z'))).toBe(true)
@@ -248,14 +248,14 @@ describe('a front end', () => {
     expect(front.lost).toEqual(['right'])
   })
 
-  test('that leaves says so where it was', async () => {
+  test('that stops sends exit to the ranges that it entered', async () => {
     const front = new Front()
     front.grant()
     await front.leases.leave()
     expect(front.commands.at(-1)).toMatchObject({ type: 'exit', node: 'n1', incarnation: 5 })
   })
 
-  test('that leaves with a session, or does not know whether it has one, is held for gone by others', async () => {
+  test('that stops with a session attached, or possibly attached, sends no exit and is left to be fenced', async () => {
     for (const keep of [(front: Front) => front.owns('a', 'k'), ({ leases }: Front) => void leases.owners.changing++]) {
       const front = new Front()
       front.grant()
@@ -266,18 +266,18 @@ describe('a front end', () => {
   })
 })
 
-describe('ranges of different age', () => {
+describe('range descriptors of different ages', () => {
   const ids = (ranges: readonly RangeDescriptor[] | null) => ranges?.map(({ id }) => id) ?? null
-  test('the newest hold the keys, where all keys are held', () => {
+  test('the newest ones are selected, provided that they cover all keys', () => {
     expect(ids(arrange([]))).toBe(null)
     expect(ids(arrange([range('r', 1)]))).toEqual(['r'])
     expect(ids(arrange([range('r', 1), range('s', 2, 'm')]))).toBe(null)
     expect(ids(arrange([range('s', 2, 'm'), range('r', 1), range('r', 2, undefined, 'm')]))).toEqual(['r', 's'])
-    // Merged: the left one has all again.
+    // After a merge, the left range covers everything again.
     expect(ids(arrange([range('r', 3), range('s', 2, 'm'), range('r', 2, undefined, 'm')]))).toEqual(['r'])
   })
 
-  test('a key is in one', () => {
+  test('a key is found in exactly one range', () => {
     const all = arrange([range('a', 1, undefined, 'g'), range('b', 1, 'g', 'p'), range('c', 1, 'p')])!
     const found = ['', 'fz', 'g', 'oz', 'p', 'z'].map((key) => rangeOf(all, Buffer.from(key))!.id)
     expect(found).toEqual(['a', 'a', 'b', 'b', 'c', 'c'])

@@ -5,7 +5,7 @@ import { insertAll } from '../../src/inbox/insert.ts'
 import { LIMITS, message, START_MS, TENANT, text, toTarget, World } from './harness.ts'
 
 describe('insert', () => {
-  test('goes to each target: in order, with its options, once for each session', async () => {
+  test('reaches each target in order, with its options, once per session', async () => {
     const world = new World()
     const [a, b, z] = [await world.owner('a'), await world.owner('i'), await world.owner('z')]
     const absent = { ...a, inbox: 'nobody' } as typeof a
@@ -35,7 +35,7 @@ describe('insert', () => {
     expect(world.inbox.stats()).toMatchObject({ sessions: 3, attached: 3, queuedMessages: 2, inserts: 2 })
   })
 
-  test('fails as a whole, at once and once, where one target fails', () => {
+  test('fails immediately, and only once, if one target fails', () => {
     const pending: ((error: Error | null, response: InsertResult | null) => void)[] = []
     const mutateWith: InboxRanges['mutateWith'] = (_key, _command, done, _options, tag = 0) =>
       void pending.push((error, response) => done(error, response, tag))
@@ -63,7 +63,7 @@ describe('insert', () => {
     expect(calls).toHaveLength(1)
   })
 
-  test('reaches an open feed at once, in one call for all of a turn', async () => {
+  test('reaches an open feed immediately, in one call per event loop turn', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const client = world.open(owner)
@@ -73,7 +73,7 @@ describe('insert', () => {
     expect(client.calls).toEqual([50])
   })
 
-  test('is pushed no further than the window that is committed', async () => {
+  test('is not pushed beyond the committed window', async () => {
     const world = new World()
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 40 } })
     const client = world.open(owner)
@@ -83,7 +83,7 @@ describe('insert', () => {
     expect(client.calls).toEqual([10, 10, 10])
   })
 
-  test('a repetition by publish number is dropped, also where numbers come out of order', async () => {
+  test('a duplicate publish number is dropped, even if numbers arrive out of order', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const put = (number: number, floor?: number) =>
@@ -100,7 +100,7 @@ describe('insert', () => {
       'repeated',
       'repeated',
     ])
-    // Below a floor all is repeated: it was released, so it cannot come again.
+    // Every number below the floor counts as a duplicate, because it was already released.
     expect([await put(20, 15), await put(13), await put(16), await put(20)].flat()).toEqual([
       'ok',
       'repeated',
@@ -110,7 +110,7 @@ describe('insert', () => {
     expect(await world.insert('x', [owner], 2, { publisher: 'q' as never, number: 10 })).toEqual(['ok'])
   })
 
-  test('leaves nothing behind of a numbered one that found no room in an empty queue', async () => {
+  test('leaves no data behind when a numbered message does not fit in an empty queue', async () => {
     const world = new World().start()
     const keys = world.keys
     const owner = await world.owner('a', { limits: { ...LIMITS, bytesMax: 1 } })
@@ -119,7 +119,7 @@ describe('insert', () => {
     expect(world.keys).toBe(keys)
   })
 
-  test('keeps marks of a bounded number of publishers, and of numbers', async () => {
+  test('keeps deduplication marks for a bounded number of publishers and publish numbers', async () => {
     const world = new World()
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10 } })
     const put = (publisher: string, number: number) =>
@@ -135,14 +135,14 @@ describe('insert', () => {
 })
 
 describe('acknowledge', () => {
-  test('is lazy, gives credit back, and leaves nothing behind', async () => {
+  test('is batched, returns credit, and leaves no data behind', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const client = world.open(owner, { credit: 2 })
     for (const payload of ['1', '2', '3', '4', '5']) await world.insert(payload, [owner])
     expect(client.seen).toEqual(['1', '2'])
     client.feed.acknowledge(1)
-    expect(client.seen).toEqual(['1', '2']) // never from inside a call
+    expect(client.seen).toEqual(['1', '2']) // never delivered synchronously
     await world.settle()
     expect(client.seen).toEqual(['1', '2', '3'])
     client.feed.acknowledge(3) // out of order
@@ -160,7 +160,7 @@ describe('acknowledge', () => {
     expect(await world.inbox.head(owner)).toMatchObject({ queuedMessages: 0, queuedBytes: 0 })
   })
 
-  test('credit is in bytes too; one entry passes in any case', async () => {
+  test('credit also limits bytes, but one entry is always allowed', async () => {
     const world = new World()
     const owner = await world.owner('c')
     for (const payload of ['x'.repeat(500), 'y'.repeat(100), 'z']) await world.insert(payload, [owner])
@@ -172,7 +172,7 @@ describe('acknowledge', () => {
     expect(client.got.map(({ sequence }) => sequence)).toEqual([1, 2])
   })
 
-  test('what arrives faster than it is acknowledged comes in order, from memory or not', async () => {
+  test('entries that arrive faster than they are acknowledged stay in order, whether buffered or read', async () => {
     const world = new World()
     const limits = { ...LIMITS, messagesMax: 100_000 }
     const owner = await world.owner('c', { limits })
@@ -180,7 +180,7 @@ describe('acknowledge', () => {
     await world.settle()
     const put = (from: number, count: number) =>
       Promise.all(Array.from({ length: count }, (_, i) => world.insert(`${from + i}`, [owner])))
-    await put(0, 1_500) // more than is kept ahead
+    await put(0, 1_500) // more than the feed buffers
     client.auto = true
     for (const { sequence } of [...client.got]) client.feed.acknowledge(sequence)
     await put(1_500, 100)
@@ -188,7 +188,7 @@ describe('acknowledge', () => {
     expect(client.got.map(({ message }) => Number(text(message)))).toEqual(Array.from({ length: 1_600 }, (_, i) => i))
   })
 
-  test('a long queue is read in pages, in order, without being held', async () => {
+  test('a long queue is read in pages, in order, without being kept in memory', async () => {
     const world = new World()
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10_000 } })
     await Promise.all(Array.from({ length: 2_000 }, (_, i) => world.insert(`${i}`, [owner])))
@@ -205,7 +205,7 @@ describe('acknowledge', () => {
 })
 
 describe('PUBREC', () => {
-  test('is kept in the end, where that finds no answer first', async () => {
+  test('is retried until it is committed', async () => {
     const world = new World().start()
     const owner = await world.owner('c')
     const client = world.open(owner)
@@ -221,7 +221,7 @@ describe('PUBREC', () => {
 })
 
 describe('resume', () => {
-  test('the same packet ids; DUP where it was sent, and only there', async () => {
+  test('uses the same packet ids, and sets DUP exactly on the entries that were sent', async () => {
     const world = new World()
     const first = await world.owner('c')
     const client = world.open(first, { credit: 3 })
@@ -237,7 +237,7 @@ describe('resume', () => {
     expect(resumed.got.map(({ packetId }) => packetId)).toEqual([2, 4, 5, 6])
   })
 
-  test('after an owner that was not heard of again: DUP for all that it may have sent', async () => {
+  test('after an owner that never detached, sets DUP on everything that it may have sent', async () => {
     const world = new World()
     const limits = { ...LIMITS, messagesMax: 40 } // a window of 10
     const first = await world.owner('c', { limits })
@@ -250,7 +250,7 @@ describe('resume', () => {
     expect(resumed.got).toHaveLength(20)
   })
 
-  test('a shorter second try does not lower what the first one sent', async () => {
+  test('a connection that sends less than its predecessor does not lower the DUP mark', async () => {
     const world = new World()
     const first = await world.owner('c')
     world.open(first)
@@ -264,7 +264,7 @@ describe('resume', () => {
     expect(third.seen).toEqual(['1+', '2+', '3+'])
   })
 
-  test('QoS 2 past PUBREC owes PUBREL alone; after PUBCOMP nothing', async () => {
+  test('QoS 2 resends only PUBREL after PUBREC, and nothing after PUBCOMP', async () => {
     const world = new World()
     const first = await world.owner('c')
     const client = world.open(first)
@@ -284,7 +284,7 @@ describe('resume', () => {
     expect(world.inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0 })
   })
 
-  test('no packet id is in use twice: the window waits for the oldest entry, committed', async () => {
+  test('no packet id is in use twice: pushing waits until the trim of the oldest entry is committed', async () => {
     const world = new World()
     const limits = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
     const owner = await world.owner('c', { limits })
@@ -308,10 +308,10 @@ describe('resume', () => {
   })
 })
 
-describe('the limit', () => {
+describe('the queue limit', () => {
   const limits = { ...LIMITS, messagesMax: 4 }
 
-  test('oldest: what was never sent gives way, what may be in flight does not', async () => {
+  test('oldest: unsent entries are dropped, but not those that may be in flight', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { limits })
     const client = world.open(owner, { credit: 1 })
@@ -328,7 +328,7 @@ describe('the limit', () => {
     expect(world.inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0, drops: 3 })
   })
 
-  test('oldest, nobody attached: all but what was sent gives way', async () => {
+  test('oldest, while offline: any entry that was not sent can be dropped', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { limits })
     await world.detach(owner)
@@ -338,7 +338,7 @@ describe('the limit', () => {
     expect(client.seen).toEqual(['6', '7', '8', '9'])
   })
 
-  test('newest: the new one is refused', async () => {
+  test('newest: the new entry is rejected', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { limits: { ...limits, dropPolicy: 'newest' } })
     await world.detach(owner)
@@ -347,7 +347,7 @@ describe('the limit', () => {
     expect(world.drops).toEqual(['c full-newest 1'])
   })
 
-  test('in bytes: as many give way as make room; one that never fits drops nobody', async () => {
+  test('bytes: enough entries are dropped to make space, but none for a message that can never fit', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { limits: { ...LIMITS, bytesMax: 1_000 } })
     await world.detach(owner)
@@ -362,7 +362,7 @@ describe('message expiry', () => {
   const expiring = (payload: string, expirySeconds: number) =>
     message(payload, { expirySeconds, timestamp: START_MS * 1024 })
 
-  test('of one that stood retained is left to its owner, who waits for it', async () => {
+  test('of a retained message queued by SUBSCRIBE is left to the owner, which waits for it', async () => {
     const world = new World().start()
     const owner = await world.owner('c')
     const client = world.open(owner, { credit: 1 })
@@ -375,7 +375,7 @@ describe('message expiry', () => {
     expect([client.seen, world.drops]).toEqual([['1', '2'], []])
   })
 
-  test('an expired entry is skipped and counted, unless its delivery began', async () => {
+  test('an expired entry is skipped and counted, unless its delivery has begun', async () => {
     const world = new World().start()
     const owner = await world.owner('c')
     const client = world.open(owner, { credit: 1 })
@@ -395,7 +395,7 @@ describe('message expiry', () => {
     expect(world.inbox.stats().queuedMessages).toBe(0)
   })
 
-  test('never past PUBREC', async () => {
+  test('does not apply after PUBREC', async () => {
     const world = new World().start()
     const owner = await world.owner('c')
     const client = world.open(owner)
@@ -410,7 +410,7 @@ describe('message expiry', () => {
 })
 
 describe('QoS 0', () => {
-  test('goes straight to an open feed, past the log', async () => {
+  test('goes straight to an open feed, bypassing the log', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const client = world.open(owner)
@@ -423,7 +423,7 @@ describe('QoS 0', () => {
     expect(world.inbox.stats().inserts).toBe(0)
   })
 
-  test('passes QoS 1 that waits for credit; but not QoS 0 that is queued before it', async () => {
+  test('overtakes QoS 1 that waits for credit, but not queued QoS 0', async () => {
     for (const queueQos0 of [false, true]) {
       const world = new World()
       const limits = { ...LIMITS, queueQos0 }
@@ -442,14 +442,14 @@ describe('QoS 0', () => {
     }
   })
 
-  test('is dropped where nobody is attached; absent sessions are told', async () => {
+  test('is dropped for an offline session, and a missing session is reported as absent', async () => {
     const world = new World()
     const owner = await world.owner('c')
     await world.detach(owner)
     expect(await world.insert('m', [owner, { ...owner, inbox: 'x' as never }], 0)).toEqual(['dropped', 'absent'])
   })
 
-  test('what is remembered of a session does not count for the next one', async () => {
+  test('the state of one session does not affect the next one', async () => {
     const world = new World()
     const first = await world.owner('c')
     await world.detach(first)
@@ -459,7 +459,7 @@ describe('QoS 0', () => {
     expect(await world.insert('2', [second], 0)).toEqual(['ok'])
   })
 
-  test('waits where the limits say so, and is gone once pushed', async () => {
+  test('is queued if the limits enable that, and deleted once pushed', async () => {
     const world = new World()
     const limits = { ...LIMITS, queueQos0: true }
     const owner = await world.owner('c', { limits })
@@ -479,7 +479,7 @@ describe('QoS 0', () => {
 })
 
 describe('QoS 2 from the client', () => {
-  test('a packet id has one number until it is released, over resumes', async () => {
+  test('a packet id keeps its publish number until it is released, across resumes', async () => {
     const world = new World()
     const first = await world.owner('c')
     const one = await world.inbox.receive(first, 7)
@@ -498,7 +498,7 @@ describe('QoS 2 from the client', () => {
     expect(three).toEqual({ number: two.number + 1, repeated: false, floor: two.number })
   })
 
-  test('one that failed keeps its number for a client that did not hear of it', async () => {
+  test('a rejected publish keeps its number for a client that missed the rejection', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const one = await world.inbox.receive(owner, 7)
@@ -506,7 +506,7 @@ describe('QoS 2 from the client', () => {
     expect((await world.attach('c')).received).toEqual([])
     const { owner: resumed } = await world.attach('c')
     expect(await world.inbox.receive(resumed, 7, 111)).toEqual({ ...one, repeated: true })
-    // The client heard of it: the packet id stands for another message, also where that one comes again.
+    // The client saw the rejection and reuses the packet id for another message, which may itself be resent.
     await world.inbox.refuse(resumed, 7, 111)
     const two = await world.inbox.receive(resumed, 7, 222)
     expect(two).toEqual({ number: one.number + 1, repeated: false, floor: one.number + 1 })
@@ -514,7 +514,7 @@ describe('QoS 2 from the client', () => {
     expect((await world.inbox.receive(resumed, 7)).number).toBe(two.number + 1)
   })
 
-  test('one that failed is forgotten after many others', async () => {
+  test('a rejected publish is forgotten after many later ones', async () => {
     const world = new World()
     const owner = await world.owner('c')
     const one = await world.inbox.receive(owner, 7)
@@ -527,7 +527,7 @@ describe('QoS 2 from the client', () => {
     expect(floors.slice(-2)).toEqual([0, 256])
   })
 
-  test('numbers rise over sessions of a client id', async () => {
+  test('publish numbers increase across the sessions of a client id', async () => {
     const world = new World()
     const first = await world.owner('c')
     const { number } = await world.inbox.receive(first, 7)

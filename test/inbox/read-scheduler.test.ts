@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { PageRounds } from '../../src/inbox/feed/read-scheduler.ts'
 import { World } from '../sim/world.ts'
 
-/** Reads are named by the letter of their tenant and a number; two fill a round. */
+/** Each read is named by its tenant's letter and a number. Two reads fill a round. */
 function setup(...names: string[]) {
   const world = new World({ seed: 1 })
   const rounds = new PageRounds(world.clock)
@@ -21,7 +21,7 @@ function setup(...names: string[]) {
   return { world, answer, begun: () => [...asked.keys()].join(' ') }
 }
 
-test('the next reads begin when those of a round are answered, tenant after tenant', () => {
+test('the next reads start when a round completes, in round-robin order over tenants', () => {
   const { answer, begun } = setup('a1', 'a closed', 'a2', 'a3', 'a4', 'a5', 'b1')
   answer('a1')
   expect(begun()).toBe('a1 a2')
@@ -29,14 +29,14 @@ test('the next reads begin when those of a round are answered, tenant after tena
   expect(begun()).toBe('a1 a2 a3 b1')
 })
 
-test('a range that does not answer holds others up for a moment, and its late answers begin no round', async () => {
+test('an unresponsive range delays others only briefly, and its late responses start no round', async () => {
   const { world, answer, begun } = setup('a1', 'a2', 'a3', 'a4', 'a5')
   await world.run(5)
   answer('a1', 'a2')
   expect(begun()).toBe('a1 a2 a3 a4')
 })
 
-test('a node that owes much is asked for more only as it answers, and others go on', async () => {
+test('a node with many outstanding reads gets more only as it responds, and other nodes continue', async () => {
   const names = (suffix: string) => Array.from({ length: 30 }, (_, i) => `a${i}${suffix}`)
   const { world, answer, begun } = setup(...names('far'), ...names('').slice(0, 10))
   await world.run(1_000)

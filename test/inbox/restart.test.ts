@@ -6,7 +6,7 @@ import { LIMITS, lastingEngine, TENANT, text, World, will } from './harness.ts'
 const GROUP: GroupKey = { tenant: TENANT, group: 'g', filter: 'a', ordered: false }
 const OPTIONS = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
-test('sessions, queues and what is counted of them survive the process', async () => {
+test('sessions, queues and their usage counts survive a restart', async () => {
   const before = new World(lastingEngine()).start()
   const owner = await before.owner('c')
   await before.owner('x')
@@ -21,9 +21,9 @@ test('sessions, queues and what is counted of them survive the process', async (
   expect(resumed.seen).toEqual(['-+!', '2+', '3+'])
 })
 
-test('an inbox that begins its range is counted too', async () => {
+test('an inbox at the start of its range is counted too', async () => {
   const before = new World(lastingEngine()).start()
-  // A range begins with `h`; timers of its sessions stand before it.
+  // One range starts at `h`, and its timers are stored before that inbox.
   for (const name of ['a', 'h', 'p', 'z']) await before.detach(await before.owner(name, { expirySeconds: 1_000 }))
   const after = await before.restart()
   await after.settle()
@@ -31,7 +31,7 @@ test('an inbox that begins its range is counted too', async () => {
   expect(after.inbox.stats(new Set())).toMatchObject({ sessions: 0, queuedMessages: 0 })
 })
 
-test('what the process held is detached: sessions expire, wills fire', async () => {
+test('the sessions of the old process are detached: they expire and their wills fire', async () => {
   const before = new World(lastingEngine()).start()
   for (const name of ['a', 'm', 'z']) await before.owner(name, { expirySeconds: 10, will: will(name, 5) })
   await before.owner('gone', { expirySeconds: 0, will: will('at once', 5) })
@@ -48,7 +48,7 @@ test('what the process held is detached: sessions expire, wills fire', async () 
   expect(after.inbox.stats()).toMatchObject({ sessions: 2, attached: 2 })
 })
 
-test('a will that was being published is published again, with its number', async () => {
+test('a will that was being published is published again, with the same number', async () => {
   const before = new World(lastingEngine()).start()
   before.failWills = true
   await before.detach(await before.owner('c', { expirySeconds: 0, will: will('w') }))
@@ -60,7 +60,7 @@ test('a will that was being published is published again, with its number', asyn
   expect(after.wills).toHaveLength(1)
 })
 
-test('what members held goes to others, but for QoS 2 on its way', async () => {
+test('the entries of members go to other members, except QoS 2 in flight', async () => {
   const before = new World(lastingEngine()).start()
   const join = async (world: World, name: string) => {
     const owner = await world.owner(name)
@@ -87,7 +87,7 @@ test('what members held goes to others, but for QoS 2 on its way', async () => {
   ])
 })
 
-test('a start counts many sessions in slices, exactly, whatever changes meanwhile', async () => {
+test('startup counts many sessions in slices, exactly, despite concurrent changes', async () => {
   const before = new World(lastingEngine(), []).start()
   const name = (i: number) => `c${String(i).padStart(3, '0')}`
   const owners = await Promise.all(Array.from({ length: 700 }, (_, i) => before.owner(name(i))))
@@ -98,7 +98,7 @@ test('a start counts many sessions in slices, exactly, whatever changes meanwhil
   await before.store.close()
   const after = new World(before.engine, [])
   expect(after.inbox.stats().sessions).toBeLessThan(300)
-  // One that is counted and one that is not yet: both count once.
+  // Change one session that is already counted and one that is not. Both must count once.
   const changes = [
     ...[name(0), name(699)].map((inbox) => after.inbox.remove({ tenant: TENANT, inbox: inbox as InboxId })),
     after.attach('zz'),

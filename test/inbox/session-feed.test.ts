@@ -11,7 +11,7 @@ import { Client, message, TENANT } from './harness.ts'
 
 const owner: Owner = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: 'n1/2', attachment: 2 }
 
-/** As a replica tells of an entry when it applies it. */
+/** The effect that a replica emits when it applies an insert. */
 function fresh(sequence: number): Grown {
   const entry = { sequence, packetId: 1 + sequence, qos: 1, dup: false, released: false } as const
   return {
@@ -26,7 +26,7 @@ const plain = { retain: false, standing: false, subscriptionIds: [] }
 
 const key = inboxStart(TENANT, 'c' as InboxId)
 
-/** A feed whose ranges answer as they are told; nothing happens by itself. */
+/** A feed on stubbed ranges, with no timers or other background work. */
 function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
@@ -39,7 +39,7 @@ function feedOn(ranges: object): { feed: QueueFeed; client: Client } {
   return { feed, client }
 }
 
-test('what a replica tells late, the client may have been sent before: it is read again, and comes as DUP', async () => {
+test('an entry that a lagging replica reports may have been sent already, so it is read again and sent with DUP', async () => {
   const asked: Query[] = []
   const answers: Record<string, Answer> = {
     open: { type: 'feed', head: 1, tail: 3, window: 64, sentUpTo: 2, messagesMax: 1_000, queueQos0: false },
@@ -54,13 +54,13 @@ test('what a replica tells late, the client may have been sent before: it is rea
   }
   const { feed, client } = feedOn({ query })
   feed.open()
-  // The attach came by another replica: this one is still at what was before it.
+  // The attach went through another replica, and this one is still applying earlier entries.
   for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
   await expect.poll(() => client.seen).toEqual(['1+', '2+', '3'])
   expect(asked.map(({ type }) => type)).toEqual(['open', 'entries'])
 })
 
-test('the queue does not begin behind what a trim that failed was to take', async () => {
+test('the floor does not pass the entries of a trim that failed', async () => {
   const opened = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
   const trims: { command: TrimCommand; done: (error: Error) => void }[] = []
   const { feed, client } = feedOn({
@@ -75,14 +75,14 @@ test('the queue does not begin behind what a trim that failed was to take', asyn
   feed.tick()
   for (const sequence of [2, 3]) feed.acknowledge(sequence)
   feed.close()
-  trims[0]!.done(new Error('out of reach'))
+  trims[0]!.done(new Error('unreachable'))
   expect(trims.map(({ command }) => [command.ranges, command.floor])).toEqual([
     [[1, 1], 2],
     [[2, 3], 1],
   ])
 })
 
-test('it says which trim takes what is acknowledged, and which one is committed', async () => {
+test('the feed reports which trim covers its acknowledgements, and which trim is committed', async () => {
   const opened = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
   const trims: (() => void)[] = []
   const { feed, client } = feedOn({
@@ -103,7 +103,7 @@ test('it says which trim takes what is acknowledged, and which one is committed'
   expect(feed.trimmed).toBe(1)
 })
 
-test('what a replica tells late of an earlier session is not sent, and hides nothing of this one', async () => {
+test('late entries of an earlier session are not sent, and do not hide entries of this one', async () => {
   const open: Answer = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
   const { feed, client } = feedOn({ query: async () => open })
   feed.open()

@@ -7,7 +7,7 @@ const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscription
 const plain = (filter: string) => ({ filter, options: OPTIONS, pending: true })
 
 describe('attach', () => {
-  test('creates, resumes, and keeps the incarnation over resumes', async () => {
+  test('creates and resumes a session, and keeps its incarnation across resumes', async () => {
     const world = new World().start()
     const first = await world.attach('c')
     expect(first).toMatchObject({ sessionPresent: false, subscriptions: [], ended: null, previous: null })
@@ -25,7 +25,7 @@ describe('attach', () => {
     expect(second.previous).toBeNull()
   })
 
-  test('who leaves while another node has the session does not get it: the client is coming again', async () => {
+  test('an attach whose client disconnects while another node holds the session is cancelled', async () => {
     const world = new World().start()
     const first = await world.owner('c', { node: 'n2' })
     const client = new AbortController()
@@ -37,7 +37,7 @@ describe('attach', () => {
     expect(await world.inbox.head(first)).toMatchObject({ connection: null })
   })
 
-  test('a session that is sent nothing costs its attach, its filters and one mark for all of them', async () => {
+  test('an idle session costs one attach, its subscriptions, and one confirmation for all of them', async () => {
     const world = new World(undefined, []).start()
     const written = () => world.store.ranges()[0]!
     const other = await world.owner('d')
@@ -60,7 +60,7 @@ describe('attach', () => {
     expect(written()).toMatchObject({ index: index + 1, taken: { commands: commands + 5 } })
   })
 
-  test('a filter that is changed is pending again, whatever was put off', async () => {
+  test('a changed subscription is pending again, despite a delayed confirmation', async () => {
     const world = new World()
     const { owner } = await world.attach('c')
     await world.inbox.subscribe(owner, [plain('a')])
@@ -72,7 +72,7 @@ describe('attach', () => {
     expect((await world.attach('c')).subscriptions).toEqual([plain('a')])
   })
 
-  test('a clean start ends the old session and tells its filters', async () => {
+  test('a clean start ends the old session and returns its filters', async () => {
     const world = new World().start()
     const first = await world.owner('c')
     await world.inbox.subscribe(first, [plain('a')])
@@ -99,7 +99,7 @@ describe('attach', () => {
     expect(second.ended).toMatchObject({ incarnation: first.incarnation })
   })
 
-  test('the same attach twice changes nothing', async () => {
+  test('a repeated attach changes nothing', async () => {
     const world = new World().start()
     const connection = 'n1/x'
     const first = await world.attach('c', { connection, cleanStart: true })
@@ -110,7 +110,7 @@ describe('attach', () => {
     expect(again.subscriptions).toHaveLength(1)
   })
 
-  test('names of group inboxes are refused', async () => {
+  test('names of group inboxes are rejected', async () => {
     expect(await code(new World().attach('\u0001s'))).toBe('INVALID_ARGUMENT')
   })
 
@@ -127,7 +127,7 @@ describe('attach', () => {
 })
 
 describe('one owner', () => {
-  test('whoever was taken over gets CONFLICT for everything', async () => {
+  test('an owner that was taken over gets CONFLICT for every call', async () => {
     const world = new World().start()
     const old = await world.owner('c')
     const client = world.open(old)
@@ -150,7 +150,7 @@ describe('one owner', () => {
     expect((await world.inbox.head(old))?.connection).toBe(attached.owner.connection)
   })
 
-  test('nor does one that has detached go on', async () => {
+  test('an owner that has detached gets CONFLICT too', async () => {
     const world = new World().start()
     const owner = await world.owner('c')
     await world.detach(owner)
@@ -172,8 +172,8 @@ describe('one owner', () => {
   })
 })
 
-describe('the end of a session', () => {
-  test('by its expiry, on time, and it leaves nothing behind', async () => {
+describe('a session ends', () => {
+  test('on time when it expires, and leaves no data behind', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { expirySeconds: 10 })
     await world.inbox.subscribe(owner, [plain('a'), plain('$oshare/g/b')])
@@ -190,7 +190,7 @@ describe('the end of a session', () => {
     expect(world.inbox.stats()).toMatchObject({ sessions: 0, attached: 0, queuedMessages: 0, queuedBytes: 0 })
   })
 
-  test('each at its own time', async () => {
+  test('at its own expiry time, independently of others', async () => {
     const world = new World(undefined, []).start()
     for (const seconds of [30, 10, 20]) await world.detach(await world.owner(`c${seconds}`, { expirySeconds: seconds }))
     const ended = () => world.ended.map(({ inbox }) => inbox)
@@ -202,7 +202,7 @@ describe('the end of a session', () => {
     expect(ended()).toEqual(['c10', 'c20', 'c30'])
   })
 
-  test('with its connection where the expiry is 0, also where DISCONNECT says so', async () => {
+  test('with its connection if the expiry is 0, also if DISCONNECT sets that', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { expirySeconds: 0 }))
     await world.detach(await world.owner('d'), { expirySeconds: 0 })
@@ -211,7 +211,7 @@ describe('the end of a session', () => {
     expect((await world.attach('d')).sessionPresent).toBe(false)
   })
 
-  test('never, where the expiry is 0xFFFFFFFF', async () => {
+  test('never if the expiry is 0xFFFFFFFF', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { expirySeconds: 0xffffffff })
     await world.detach(owner)
@@ -219,7 +219,7 @@ describe('the end of a session', () => {
     expect((await world.attach('c')).sessionPresent).toBe(true)
   })
 
-  test('by remove, which fires nothing', async () => {
+  test('when it is removed, without firing its will', async () => {
     const world = new World().start()
     const owner = await world.owner('c', { will: will('w') })
     const client = world.open(owner)
@@ -231,13 +231,13 @@ describe('the end of a session', () => {
     expect(world.wills).toEqual([])
   })
 
-  test('not by an expiry that a new connection has ended', async () => {
+  test('not at an expiry that a new connection has cancelled', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { expirySeconds: 10 }))
     await world.advance(5_000)
     const timed = world.keys
     const owner = await world.owner('c', { expirySeconds: 10 })
-    expect(world.keys).toBe(timed - 1) // its timer went
+    expect(world.keys).toBe(timed - 1) // its timer was deleted
     await world.advance(20_000)
     expect(await world.inbox.head(owner)).not.toBeNull()
     await world.detach(owner)
@@ -246,7 +246,7 @@ describe('the end of a session', () => {
   })
 })
 
-test('the filter list has a limit, and knows new from replaced', async () => {
+test('subscriptions are limited in number, and reported as new or replaced', async () => {
   const world = new World()
   const owner = await world.owner('c', { limits: { ...LIMITS, filtersMax: 2 } })
   expect(await world.inbox.subscribe(owner, [plain('a'), plain('b'), plain('c'), plain('a')])).toEqual([
@@ -259,7 +259,7 @@ test('the filter list has a limit, and knows new from replaced', async () => {
   expect(await world.inbox.subscribe(owner, [plain('c')])).toEqual(['new'])
 })
 
-test('heads are listed in pages over all ranges, each tenant its own', async () => {
+test('sessions are listed in pages across all ranges, separately for each tenant', async () => {
   const world = new World()
   const names = ['a', 'b', 'h', 'i', 'p', 'q', 'z']
   for (const name of names) await world.owner(name)
@@ -283,7 +283,7 @@ test('heads are listed in pages over all ranges, each tenant its own', async () 
   }
 })
 
-test('pages of those that begin alike, or that nobody is attached to', async () => {
+test('listings can be filtered by prefix or to offline sessions', async () => {
   const world = new World()
   for (const name of ['a', 'dev-1', 'dev-2', 'dev-3', 'dew', 'q']) {
     const owner = await world.owner(name)
@@ -301,7 +301,7 @@ test('pages of those that begin alike, or that nobody is attached to', async () 
   expect(await names({ detached: true, after: 'dev-1' as InboxId }, 1)).toEqual(['dev-3', 'dev-3'])
 })
 
-test('while nobody is attached others may change the filter list, and nobody else afterwards', async () => {
+test('the subscriptions of a session can be edited from outside only while it is offline', async () => {
   const world = new World()
   const first = await world.owner('c')
   const nobody = { ...first, connection: NO_CONNECTION }
@@ -315,7 +315,7 @@ test('while nobody is attached others may change the filter list, and nobody els
   expect(await world.inbox.subscriptions({ tenant: TENANT, inbox: 'none' as InboxId })).toEqual([])
 })
 
-test('a session is expired early only where nobody has had it since', async () => {
+test('a session is expired early only if it has stayed offline since the given time', async () => {
   const world = new World().start()
   const owner = await world.owner('c', { will: will('gone', 60) })
   const expire = (sinceMs = world.clock.nowMs) => world.inbox.expire(owner, owner.incarnation, sinceMs)
@@ -328,6 +328,6 @@ test('a session is expired early only where nobody has had it since', async () =
   expect(await expire()).toBe(false)
   await world.settle()
   expect(world.ended).toMatchObject([{ inbox: 'c', filters: ['a'] }])
-  // Its will waited for the end of the session at the latest.
+  // A delayed will is published when the session ends.
   expect(world.wills).toMatchObject([{ client: 'c', payload: 'gone' }])
 })

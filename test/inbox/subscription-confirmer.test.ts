@@ -5,7 +5,7 @@ import { Confirms } from '../../src/inbox/subscription-confirmer.ts'
 
 const owner = { connection: 'n1/2' } as Owner
 
-/** A feed with something acknowledged that its next trim, the third one, takes. */
+/** A feed with acknowledgements that its next trim, number 3, will cover. */
 function marks() {
   const feed = { nextTrim: 3, trimmed: 2 }
   const sent: string[][] = []
@@ -18,20 +18,20 @@ function marks() {
   return { feed, sent, confirms, ticks: () => ticks }
 }
 
-test('a mark waits until what was acknowledged before it is trimmed', () => {
+test('a confirmation waits until the entries acknowledged before it are trimmed', () => {
   const { feed, sent, confirms, ticks } = marks()
   confirms.add(owner, ['a'])
   confirms.tick()
   expect(sent).toEqual([])
   expect(ticks()).toBe(2)
-  // More was acknowledged meanwhile: that is not waited for.
+  // Later acknowledgements do not delay it further.
   Object.assign(feed, { nextTrim: 4, trimmed: 3 })
   confirms.tick()
   expect(sent).toEqual([['a']])
   expect(ticks()).toBe(2)
 })
 
-test('a connection that changes its filters, or goes, does not wait', () => {
+test('a connection that changes its subscriptions or detaches flushes its confirmations', () => {
   const { sent, confirms } = marks()
   confirms.add(owner, ['a'])
   confirms.add(owner, ['b'])

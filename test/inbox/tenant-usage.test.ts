@@ -11,7 +11,7 @@ import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { LIMITS, START_MS, TENANT } from './harness.ts'
 
-test('many tenants are few names, and nothing is missing from their sum', () => {
+test('only a few tenants are named, and the sum of the others is complete', () => {
   const book = new StoredBook()
   for (const range of ['r1', 'r2', 'r3']) {
     book.open(range)
@@ -26,7 +26,7 @@ test('many tenants are few names, and nothing is missing from their sum', () => 
   expect(book.named(10).size).toBe(4)
 })
 
-test('tenants that have nothing any more take no name from others', () => {
+test('tenants without usage do not count towards the limit of named tenants', () => {
   const book = new StoredBook()
   book.open('r')
   const one = { ...noneStored(), sessions: 1, subscriptions: 2 }
@@ -39,7 +39,7 @@ test('tenants that have nothing any more take no name from others', () => {
   expect([...book.named(10)]).toEqual([['new', one]])
 })
 
-test('a session that comes right behind a merge is counted once', () => {
+test('a session attached right after a merge is counted once', () => {
   const engine = new MemoryEngine()
   const observer = new InboxObserver(silentLogger, () => {})
   const epoch = { version: 1, confVersion: 1 }
@@ -48,7 +48,7 @@ test('a session that comes right behind a merge is counted once', () => {
   }
   const readerOf = (range: RangeDescriptor) => new BoundedReader(engineReader(engine, 'inbox'), range)
   const keyOf = (name: string) => inboxStart(TENANT, name as InboxId)
-  /** Applies an entry, and gives what the observer is to hear of it. */
+  /** Applies a log entry, and returns a function that reports its effects to the observer. */
   const attach = (range: RangeDescriptor, name: string) => {
     const command: Command = {
       ...{ type: 'attach', key: keyOf(name), connection: name, node: 'n1', nodeIncarnation: 1, cleanStart: false },
@@ -65,7 +65,7 @@ test('a session that comes right behind a merge is counted once', () => {
   attach(left, 'a')()
   attach(right, 'x')()
   const all = rangeOf('r1', {})
-  // Both entries have landed before the first is told of.
+  // Both entries are written before the first one is reported.
   const tell = attach(all, 'b')
   observer.merged(all, right, readerOf(all))
   tell()

@@ -4,7 +4,7 @@ import { code, lastingEngine, START_MS, TENANT, World, will } from './harness.ts
 
 const NEVER = 0xffffffff
 
-describe('the table: will x delay x expiry x what happened', () => {
+describe('decision table: will delay x session expiry x event', () => {
   const resume = false
   const clean = true
   const cases: [WillMoment, number, number, boolean, WillDecision][] = [
@@ -12,14 +12,14 @@ describe('the table: will x delay x expiry x what happened', () => {
     ['disconnected', 0, 0, resume, 'discard'],
     ['disconnected', 60, 3_600, resume, 'discard'],
     ['disconnected', 60, NEVER, resume, 'discard'],
-    // any other end: at once, or after the delay where the session goes on
+    // any other disconnect: immediately, or after the delay if the session continues
     ['lost', 0, 0, resume, 'fire'],
     ['lost', 0, 3_600, resume, 'fire'],
     ['lost', 60, 0, resume, 'fire'],
     ['lost', 60, 30, resume, 'arm'],
     ['lost', 60, 3_600, resume, 'arm'],
     ['lost', 60, NEVER, resume, 'arm'],
-    // another connection while this one is: the session goes on, or was ended by expiry 0 or clean start
+    // takeover of a live connection: the session continues, or is ended by expiry 0 or clean start
     ['taken-over', 0, 3_600, resume, 'fire'],
     ['taken-over', 60, 3_600, resume, 'discard'],
     ['taken-over', 60, 0, resume, 'fire'],
@@ -30,11 +30,11 @@ describe('the table: will x delay x expiry x what happened', () => {
     ['returned', 60, 3_600, resume, 'discard'],
     ['returned', 60, NEVER, resume, 'discard'],
     ['returned', 60, 3_600, clean, 'fire'],
-    // time
+    // timers
     ['delay-over', 60, 3_600, resume, 'fire'],
     ['ended', 60, 30, resume, 'fire'],
     ['ended', NEVER, 30, resume, 'fire'],
-    // an operator
+    // removal by an operator
     ['removed', 0, 3_600, resume, 'discard'],
     ['removed', 60, 0, resume, 'discard'],
   ]
@@ -50,7 +50,7 @@ describe('the table: will x delay x expiry x what happened', () => {
     [60, 30, 30],
     [60, NEVER, 60],
     [NEVER, 30, 30],
-  ])('delay %i s and expiry %i s are over after %i s', (delaySeconds, expirySeconds, seconds) => {
+  ])('delay %i s and expiry %i s publish the will after %i s', (delaySeconds, expirySeconds, seconds) => {
     expect(willDueMs(5, delaySeconds, expirySeconds)).toBe(5 + seconds * 1_000)
   })
 })
@@ -58,7 +58,7 @@ describe('the table: will x delay x expiry x what happened', () => {
 const payloads = (world: World) => world.wills.map(({ payload }) => payload)
 
 describe('a will', () => {
-  test('of a session that is nothing else fires when the connection is lost, and leaves nothing behind', async () => {
+  test('of a clean session fires when the connection is lost, and leaves no data behind', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { expirySeconds: 0, will: will('w') }))
     await world.settle()
@@ -69,7 +69,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['w'])
   })
 
-  test('does not come again after a stop: its node waits until it is out', async () => {
+  test('is not repeated after a shutdown, because its node waits for the publication', async () => {
     const world = new World(lastingEngine()).start()
     let publish = () => {}
     world.holdWills = new Promise((resolve) => {
@@ -94,7 +94,7 @@ describe('a will', () => {
     expect(world.keys).toBe(0)
   })
 
-  test('waits for its delay, to the second, and its timestamp is that of its publication', async () => {
+  test('waits for exactly its delay, and is stamped with the time of publication', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { will: will('w', 5) }))
     await world.advance(4_999)
@@ -106,7 +106,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['w'])
   })
 
-  test('fires with the end of the session where that is earlier, before the session is gone', async () => {
+  test('fires at session expiry if that is earlier, before the session is deleted', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { expirySeconds: 3, will: will('w', 5) }))
     await world.advance(3_000)
@@ -116,12 +116,12 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['w'])
   })
 
-  test('is cancelled by a resume before its delay; the new connection has its own', async () => {
+  test('is cancelled by a resume before its delay, and replaced by the will of the new connection', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { will: will('old', 5) }))
     await world.advance(4_000)
     const owner = await world.owner('c', { will: will('new', 1) })
-    expect(world.keys).toBe(3) // session, tally, will
+    expect(world.keys).toBe(3) // session, queue state, will
     await world.advance(60_000)
     expect(payloads(world)).toEqual([])
     await world.detach(owner)
@@ -129,7 +129,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['new'])
   })
 
-  test('without a will in the new connection, the old one is gone', async () => {
+  test('is deleted by a new connection without a will', async () => {
     const world = new World().start()
     await world.owner('c', { will: will('old', 5) })
     await world.detach(await world.owner('c'))
@@ -137,7 +137,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual([])
   })
 
-  test('fires at a clean start, at a takeover without delay, and at one of a session without expiry', async () => {
+  test('fires at a clean start, and at a takeover if its delay or the session expiry is 0', async () => {
     const world = new World().start()
     await world.owner('c', { will: will('clean', 5) })
     await world.owner('c', { cleanStart: true })
@@ -149,7 +149,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['clean', 'no delay', 'no expiry'])
   })
 
-  test('fires at a return after its delay, also where no timer ran yet', async () => {
+  test('fires at a reconnect after its delay, even if its timer has not run yet', async () => {
     const world = new World().start()
     await world.detach(await world.owner('c', { will: will('w', 5) }))
     world.clock.nowMs += 5_000
@@ -158,7 +158,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['w'])
   })
 
-  test('is announced again until it is out, with the same number', async () => {
+  test('is retried with the same number until it is published', async () => {
     const world = new World().start()
     world.failWills = true
     await world.detach(await world.owner('c', { expirySeconds: 0, will: will('w') }))
@@ -175,7 +175,7 @@ describe('a will', () => {
     expect(world.keys).toBe(0)
   })
 
-  test('is not announced again while it is on its way', async () => {
+  test('is not retried while its publication is in flight', async () => {
     const world = new World().start()
     let release = () => {}
     world.holdWills = new Promise((resolve) => {
@@ -190,7 +190,7 @@ describe('a will', () => {
     expect(world.keys).toBe(0)
   })
 
-  test('its number is not another one`s, in the same session or the next', async () => {
+  test('has a unique publish number, within its session and the next one', async () => {
     const world = new World().start()
     world.failWills = true
     for (let i = 0; i < 3; i++) await world.detach(await world.owner('c', { expirySeconds: 0, will: will('w') }))
@@ -200,11 +200,11 @@ describe('a will', () => {
     await world.settle()
     const numbers = [...world.wills.map(({ dedup }) => dedup.number), number]
     expect(new Set(numbers).size).toBe(5)
-    // A number that is still under way is not below the floor.
+    // The floor never passes a number that is still in flight.
     expect(floor).toBe(Math.min(...numbers))
   })
 
-  test('that fired before anybody listens is published when somebody does', async () => {
+  test('that fired before the service was started is published at the start', async () => {
     const world = new World()
     await world.detach(await world.owner('c', { expirySeconds: 0, will: will('w') }))
     world.start()
@@ -212,7 +212,7 @@ describe('a will', () => {
     expect(payloads(world)).toEqual(['w'])
   })
 
-  test('comes with whose it is, unless its connection was lost just now, and so has judged it', async () => {
+  test('carries its user for authorization, unless it was just authorized when the connection was lost', async () => {
     const world = new World().start()
     await world.detach(await world.owner('at once', { will: will('w') }))
     await world.detach(await world.owner('later', { will: will('w', 5) }))
@@ -225,7 +225,7 @@ describe('a will', () => {
     })
   })
 
-  test('its bytes are not those of the packet that brought it', async () => {
+  test('does not share its bytes with the CONNECT packet', async () => {
     const world = new World().start()
     const packet = Buffer.from('will')
     const given = will('')
@@ -240,7 +240,7 @@ describe('a will', () => {
 })
 
 describe('after a split', () => {
-  test('timers of both parts fire, on time once the right part has its index', async () => {
+  test('timers of both halves fire, on time once the right half has built its index', async () => {
     const world = new World(undefined, []).start()
     const names = Array.from({ length: 600 }, (_, i) => `c${String(i).padStart(3, '0')}`)
     await Promise.all(
@@ -256,7 +256,7 @@ describe('after a split', () => {
     expect(world.keys).toBe(0)
   })
 
-  test('sessions go on in the part that they are in', async () => {
+  test('sessions continue in their own half', async () => {
     const world = new World(undefined, []).start()
     const owners = await Promise.all(['a', 'm', 'z'].map((name) => world.owner(name)))
     const clients = owners.map((owner) => world.open(owner))
@@ -272,7 +272,7 @@ describe('after a split', () => {
 })
 
 describe('after a merge', () => {
-  test('timers of both parts fire, and one index is left', async () => {
+  test('timers of both ranges fire, and one index remains', async () => {
     const world = new World(undefined, []).start()
     const names = Array.from({ length: 300 }, (_, i) => `c${String(i).padStart(3, '0')}`)
     await world.store.split('inbox', Buffer.from(`${TENANT}\0c100\0`))

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 
-/** Few words, so that topics share levels; with the bytes that keys treat specially. */
+/** A small vocabulary, so that topics share levels. It includes the bytes that are special in keys. */
 const WORDS = ['a', 'b', 'ab', '', '$', '$SYS', '%', ' ', '\x01', '\x02', '\x02\x02', 'ü', '😀', 'x']
 const word = fc.constantFrom(...WORDS)
 export const topicArbitrary = fc

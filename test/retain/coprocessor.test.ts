@@ -36,7 +36,7 @@ describe('a batch', () => {
     fc.constant({ type: 'rebuild' as const }),
   )
 
-  test('is read as it was written', () => {
+  test('round-trips', () => {
     fc.assert(
       fc.property(fc.array(command), (commands) => {
         expect(decodeCommands(encodeCommands(commands).slice())).toEqual(commands)
@@ -44,7 +44,7 @@ describe('a batch', () => {
     )
   })
 
-  test('that is damaged gives an error, never a wrong number of commands', () => {
+  test('that is corrupt causes an error, never a wrong number of commands', () => {
     fc.assert(
       fc.property(fc.array(command, { minLength: 1 }), fc.nat(), (commands, cut) => {
         const entry = encodeCommands(commands).slice()
@@ -61,7 +61,7 @@ describe('a batch', () => {
     }
   })
 
-  test('is as large as it says, nearly', () => {
+  test('is about as large as its estimate', () => {
     const commands = [set('a/b', 'x'.repeat(10_000)), set('c', 'y')]
     const said = commands.reduce((sum, each) => sum + commandBytes(each), 0)
     expect(said).toBeGreaterThan(encodeCommands(commands).length)
@@ -100,14 +100,14 @@ describe('one query', () => {
     ['+/nowhere', 0],
     ['+/dev1', 2_000],
     ['+/+/+', 0],
-  ])('%s is answered in slices of bounded cost', (filter, count) => {
+  ])('%s is served in slices of bounded cost', (filter, count) => {
     const { cost, messages, slices: calls } = slices(filter)
     expect(messages).toBe(count)
     expect(cost).toBeLessThanOrEqual(1_024)
     expect(calls).toBeGreaterThan(5)
   })
 
-  test('expired messages cost as others do, and are not in the answer', () => {
+  test('expired messages count towards the cost but are not returned', () => {
     const { cost, messages, slices: calls } = slices('#', 5)
     expect(messages).toBe(0)
     expect(cost).toBeLessThanOrEqual(1_024)
@@ -115,8 +115,8 @@ describe('one query', () => {
   })
 })
 
-describe('books', () => {
-  test('are made anew after a split in steps, while the range serves', async () => {
+describe('usage indexes', () => {
+  test('are rebuilt in steps after a split, while the range keeps serving', async () => {
     const ranges = new LocalRanges()
     const topics = Array.from({ length: 5_000 }, (_, i) => `t${String(i).padStart(4, '0')}`)
     ranges.run(
@@ -132,7 +132,7 @@ describe('books', () => {
       while (range.nextDueMs() === 0) {
         const commands = range.due(ranges.nowMs, 100)
         expect(commands).toEqual([{ type: 'rebuild' }])
-        // Both sides of the step's position.
+        // Replace topics on both sides of the rebuild position.
         const replace = steps % 2 === 0 ? 't0000' : 't1999'
         const own = range === left ? replace : replace.replace(/^t./, 't4')
         ranges.run(range, [set(own, 'longer'), ...commands, set(own, 'x', 100), set(`${own}/new${steps}`, 'x')])
@@ -153,7 +153,7 @@ describe('books', () => {
     expect(ranges.client.stats()).toEqual({ topics: 0, bytes: 0 })
   })
 
-  test('of a range that was merged away are removed, and are never taken for topics', async () => {
+  test('of a range that was merged away are deleted, and never mistaken for topics', async () => {
     const ranges = new LocalRanges([key('c'), key('e')])
     for (const topic of ['a', 'c', 'c/1', 'd', 'e', 'f']) {
       await ranges.client.set(TENANT, message(topic, topic, { expirySeconds: 10 }), NO_LIMITS)
@@ -175,13 +175,13 @@ describe('books', () => {
     expect(page()).toMatchObject({ messages: { length: 6 } })
     const books = ranges.keys().filter((each) => behindBooks(each) !== null)
     expect(books.every((each) => each[0] === 0)).toBe(true)
-    // Head, usage, and six entries of the time index.
+    // The head, one usage counter and six time index entries.
     expect(books.length).toBe(8)
     expect(readHead(merged.reader, merged.descriptor)?.total.topics).toBe(6)
     expect(merged.nextDueMs()).toBe(START_MS + 10_000)
   })
 
-  test('a fresh range makes its books with the first message, without timed work', async () => {
+  test('a new range creates its usage index with the first message, without a rebuild', async () => {
     const ranges = new LocalRanges([key('c')])
     expect(ranges.ranges.map((range) => range.nextDueMs())).toEqual([null, null])
     await ranges.client.set(TENANT, message('a', 'x'), NO_LIMITS)
@@ -189,21 +189,21 @@ describe('books', () => {
     expect((await matchAll(ranges.client, '#')).messages.length).toBe(1)
   })
 
-  test('hold no entry of the time index for a message that was replaced', () => {
+  test('contain no time index entry for a replaced message', () => {
     const ranges = new LocalRanges()
     ranges.run(ranges.ranges[0]!, [set('a', 'x', 10), set('b', 'x', 20)])
     ranges.run(ranges.ranges[0]!, [set('a', 'y'), set('b', 'y', 30)])
     expect(ranges.ranges[0]!.due(START_MS + 60_000, 10)).toMatchObject([{ deadlineMs: START_MS + 30_000 }])
   })
 
-  test('an entry of the time index whose message was replaced is dropped alone', () => {
+  test('a stale time index entry is deleted without affecting the new message', () => {
     const ranges = new LocalRanges()
     const [range] = ranges.ranges
     ranges.run(range!, [set('a', 'x', 10)])
     ranges.nowMs += 10_000
     const due = range!.due(ranges.nowMs, 10)
     expect(due).toEqual([{ type: 'expire', deadlineMs: START_MS + 10_000, key: key('a') }])
-    // Committed before the timed work is.
+    // The replacement commits before the expiry command does.
     ranges.run(range!, [set('a', 'y')])
     ranges.run(range!, due)
     expect(ranges.client.stats().topics).toBe(1)

@@ -46,7 +46,7 @@ frozen<Message>(
   },
 )
 frozen(
-  'the head of a slot on disk',
+  'the header of a slot on disk',
   {
     encode: ({ timestamp, deadlineMs }) => schema.tombstoneSlot(timestamp, deadlineMs),
     decode: schema.readSlot,
@@ -59,7 +59,7 @@ frozen(
   },
 )
 frozen(
-  'the head of the books',
+  'the head of the usage index',
   { encode: encodeHead, decode: decodeHead },
   {
     head: [
@@ -69,7 +69,7 @@ frozen(
   },
 )
 frozen(
-  'what a tenant has',
+  'the usage of a tenant',
   { encode: encodeUsage, decode: decodeUsage },
   { usage: [{ topics: 2, bytes: 300 }, '02ac02'] },
 )
@@ -83,7 +83,7 @@ frozen('keys', KEY, {
   time: [schema.timeKey(books, 1_700_000_000_000, key), '7300020000018bcfe56800740161016201'],
 })
 
-// --- questions and answers
+// --- queries and responses
 
 const usage = { topics: 2, bytes: 300 }
 const responses: EachType<RetainResponse> = {
@@ -97,7 +97,7 @@ const responses: EachType<RetainResponse> = {
   ],
   none: [{ type: 'none' }, '01010901047479706506046e6f6e65'],
 }
-frozen('the answer to a command', STRUCTURED, responses)
+frozen('a command response', STRUCTURED, responses)
 const queries: EachType<RetainQuery> = {
   get: [{ type: 'get', key }, '0101090204747970650603676574036b65790706740161016201'],
   match: [
@@ -106,7 +106,7 @@ const queries: EachType<RetainQuery> = {
   ],
   usage: [{ type: 'usage', tenant: 't' as TenantId }, '010109020474797065060575736167650674656e616e74060174'],
 }
-frozen('a question', STRUCTURED, queries)
+frozen('a query', STRUCTURED, queries)
 const answers: EachType<RetainAnswer> = {
   page: [
     { type: 'page', messages: [message], next: key },
@@ -117,4 +117,4 @@ const answers: EachType<RetainAnswer> = {
     '01010902047479706506057573616765057573616765090206746f70696373040205627974657304ac02',
   ],
 }
-frozen('its answer', STRUCTURED, answers)
+frozen('a query result', STRUCTURED, answers)

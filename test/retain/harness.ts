@@ -35,13 +35,13 @@ export function message(topic: string, payload: string | Uint8Array, changes: Pa
 type AnyRange = Range<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>
 
 /**
- * Ranges without a store: each command is an entry of its own, written to bytes and read back, and landed at once. Time
- * stands still until it is told to go on.
+ * In-memory ranges without a store. Each command is its own log entry, encoded, decoded and applied synchronously. Time
+ * advances only when the test advances it.
  */
 export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, RetainQuery, RetainAnswer> {
   readonly engine = new MemoryEngine()
   readonly observer = new RetainObserver()
-  /** What the client waits for, by time alone: run by hand. */
+  /** The client's pending timers, which the test fires by hand. */
   readonly timers = new Set<() => void>()
   readonly client = new RetainClient(this, this.observer, {
     after: (_ms, callback) => {
@@ -86,7 +86,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
 
   async close(): Promise<void> {}
 
-  /** One entry; its commands share it. */
+  /** Applies the commands as one log entry. */
   run(range: AnyRange, commands: readonly RetainCommand[]): RetainResponse[] {
     const runs = [{ stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }]
     this.#apply(range, range.propose(runs, commands, this.nowMs))
@@ -94,7 +94,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
   }
   #last: unknown = []
 
-  /** Cuts the range that holds `key`; false where that would leave nothing on one side. */
+  /** Splits the range near a key. Returns false if one side would be empty. */
   split(near: Uint8Array): boolean {
     const key = retainCoprocessor.cutNear!(near)
     if (key === null) return false
@@ -104,13 +104,13 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
     return true
   }
 
-  /** Does what is due until nothing is. */
+  /** Applies due commands until none is left. */
   settle(limit = 100): void {
     for (const range of this.#ranges) {
       for (let i = 0; ; i++) {
         const dueMs = range.nextDueMs()
         if (dueMs === null || dueMs > this.nowMs) break
-        if (i === 10_000) throw new Error('Timed work does not end')
+        if (i === 10_000) throw new Error('Due commands never run out')
         const commands = range.due(this.nowMs, limit)
         if (commands.length === 0) throw new Error(`Due at ${dueMs}, but nothing to do`)
         this.run(range, commands)
@@ -118,7 +118,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
     }
   }
 
-  /** All keys of the family. */
+  /** Returns all keys of the column family. */
   keys(): Uint8Array[] {
     const cursor = this.engine.cursor('retain', {})
     const keys: Uint8Array[] = []
@@ -158,7 +158,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
   }
 }
 
-/** Clients of several nodes that ask each other. */
+/** Creates the clients of several nodes, connected to each other. */
 export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainClient[] {
   const handlers = new Map<string, RequestHandler<Uint8Array, Uint8Array>>()
   const defer = (callback: () => void) => void setImmediate(callback)
@@ -179,7 +179,7 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainCl
   })
 }
 
-/** Every page of a filter, and how many calls that took. */
+/** Reads every page of a filter, and counts the calls. */
 export async function matchAll(
   client: RetainClient,
   filter: string,
@@ -189,7 +189,7 @@ export async function matchAll(
   let after: Uint8Array | null = null
   for (let pages = 1; ; pages++) {
     const page = await client.match(tenant, filter, { after, messagesMax, bytesMax })
-    if (page.messages.length > messagesMax) throw new Error('A page is larger than asked for')
+    if (page.messages.length > messagesMax) throw new Error('A page is larger than requested')
     if (pages > 20_000) throw new Error('The pages do not end')
     messages.push(...page.messages)
     if (page.next === null) return { messages, pages }
@@ -197,7 +197,7 @@ export async function matchAll(
   }
 }
 
-/** Counts what a reader's cursors do. */
+/** Counts the cursor operations of a reader. */
 export class CountingReader implements Reader {
   nexts = 0
   seeks = 0

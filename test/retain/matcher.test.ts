@@ -8,7 +8,7 @@ import { afterSubtree, tenantLength, tenantStart, topicKey, topicOf } from '../.
 import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
 import { TENANT } from './harness.ts'
 
-/** Walks sorted keys as a cursor would; returns the topics and the number of moves. */
+/** Scans sorted keys as a cursor would. Returns the matching topics and the number of cursor moves. */
 function walk(topics: readonly string[], filter: string): { found: string[]; moves: number } {
   const keys = topics.map((topic) => topicKey(TENANT, topic)).sort(compareBytes)
   const matcher = new TopicMatcher(TENANT, filter)
@@ -33,13 +33,13 @@ function walk(topics: readonly string[], filter: string): { found: string[]; mov
 }
 
 describe('keys', () => {
-  test('give their topic back, and stand in the order of levels', () => {
+  test('decode to their topic, and sort by level', () => {
     fc.assert(
       fc.property(fc.uniqueArray(topicArbitrary, { maxLength: 20 }), (topics) => {
         const keys = topics.map((topic) => topicKey(TENANT, topic))
         expect(keys.map(topicOf)).toEqual(topics)
         expect(keys.every((key) => !key.includes(0))).toBe(true)
-        // A topic stands before all below it, and no other topic stands between.
+        // A topic directly precedes its children, with no other topic in between.
         const sorted = keys.toSorted(compareBytes)
         sorted.forEach((key, i) => {
           const below = sorted.filter((other) => topicOf(other).startsWith(`${topicOf(key)}/`))
@@ -50,7 +50,7 @@ describe('keys', () => {
     )
   })
 
-  test('of one tenant lie together, whatever the names', () => {
+  test('of one tenant are contiguous for any names', () => {
     const tenants = ['a', 'a\x01', 'a\x01b', 'a\x02', 'ab', 'b'] as TenantId[]
     const starts = tenants.map((tenant) => tenantStart(tenant))
     expect(new Set(starts.map(String)).size).toBe(tenants.length)
@@ -66,7 +66,7 @@ describe('keys', () => {
 })
 
 describe('matcher', () => {
-  test('finds what topicMatches says, in order, without looking twice', () => {
+  test('agrees with topicMatches, in order, and visits no key twice', () => {
     fc.assert(
       fc.property(fc.uniqueArray(topicArbitrary, { maxLength: 60 }), filterArbitrary, (topics, filter) => {
         const { found, moves } = walk(topics, filter)

@@ -24,10 +24,13 @@ import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
 import { LocalRanges, matchAll, message, NO_LIMITS, nodesOn, START_MS, TENANT } from './harness.ts'
 
 const key = (topic: string) => topicKey(TENANT, topic)
-/** Before the ranges' own time. */
+/** A timestamp earlier than the ranges' current time. */
 const stamp = (ms: number) => (START_MS - 60_000 + ms) * 1024
 
-/** What the ranges count, and what there is to count; returns how many topics are in ranges without room for books. */
+/**
+ * Checks the usage counters against the stored messages. Returns the number of topics in ranges too narrow for a usage
+ * index.
+ */
 function expectExactBooks(ranges: LocalRanges): number {
   let uncounted = 0
   const counted = { topics: 0, bytes: 0 }
@@ -61,7 +64,7 @@ function expectExactBooks(ranges: LocalRanges): number {
 }
 
 describe('one topic', () => {
-  test('a message comes back as it was, with all that belongs to it', async () => {
+  test('a message is returned unchanged, with all its properties', async () => {
     const { client } = new LocalRanges()
     const full = message('a/ü/\x01', Buffer.from([0, 1, 255]), {
       qos: 2,
@@ -76,7 +79,7 @@ describe('one topic', () => {
     expect((await matchAll(client, 'a/+/#')).messages).toEqual([full])
   })
 
-  test('the payload may change after the call', async () => {
+  test('the caller may reuse the payload buffer after the call', async () => {
     const { client } = new LocalRanges()
     const payload = Buffer.from('hello')
     const done = client.set(TENANT, message('a', payload), NO_LIMITS)
@@ -85,7 +88,7 @@ describe('one topic', () => {
     expect((await client.get(TENANT, 'a'))?.payload).toEqual(Buffer.from('hello'))
   })
 
-  test('an older one changes nothing; of equal ones the later call wins', async () => {
+  test('an older message changes nothing, and on a tie the later call wins', async () => {
     const { client } = new LocalRanges()
     const set = (payload: string, ms: number) =>
       client.set(TENANT, message('a', payload, { timestamp: stamp(ms) }), NO_LIMITS)
@@ -97,7 +100,7 @@ describe('one topic', () => {
     expect((await client.get(TENANT, 'a'))?.payload.toString()).toBe('tie')
   })
 
-  test('of a node whose clock is ahead does not hold its topic against later ones, and keeps its expiry', async () => {
+  test('a message from a fast clock does not block later ones, and keeps its expiry', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     const set = async (payload: string, aheadMs: number, expirySeconds = -1) => {
@@ -119,7 +122,7 @@ describe('one topic', () => {
     expectExactBooks(ranges)
   })
 
-  test('a cleared one stays cleared for what was on its way, then nothing is left of it', async () => {
+  test('a tombstone rejects older messages still in flight, and is deleted later', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     const set = (payload: string, ms: number) =>
@@ -139,7 +142,7 @@ describe('one topic', () => {
     expect(await set('again', 6)).toBe('stored')
   })
 
-  test('one that is being stored is found by who asks meanwhile', async () => {
+  test('a match waits for a write in flight', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     const mutate = ranges.mutate.bind(ranges)
@@ -164,7 +167,7 @@ describe('one topic', () => {
     expect((await matchAll(client, 'c')).messages).toHaveLength(1)
   })
 
-  test('one that another node is storing is found too, by who asks meanwhile', async () => {
+  test('a match waits for a write in flight on another node', async () => {
     const ranges = new LocalRanges()
     const [publishers, subscribers] = nodesOn(ranges, ['a', 'b'])
     const mutate = ranges.mutate.bind(ranges)
@@ -183,7 +186,7 @@ describe('one topic', () => {
     expect((await found).map(({ messages }) => messages.length)).toEqual([1, 1])
   })
 
-  test('one whose storing hangs holds up nobody for long', async () => {
+  test('a stuck write delays matches only briefly', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     await client.set(TENANT, message('a', 'old'), NO_LIMITS)
@@ -202,7 +205,7 @@ describe('one topic', () => {
     await set
   })
 
-  test('wrong arguments are refused', async () => {
+  test('invalid arguments are rejected', async () => {
     const { client } = new LocalRanges()
     const page = { after: null, messagesMax: 10, bytesMax: 10 }
     const invalid = { code: 'INVALID_ARGUMENT' }
@@ -219,7 +222,7 @@ describe('one topic', () => {
 })
 
 describe('expiry', () => {
-  test('an expired message is not seen, is removed when due, and gives its place back', async () => {
+  test('an expired message is invisible, is deleted when due, and frees its quota', async () => {
     const ranges = new LocalRanges([key('b')])
     const { client } = ranges
     await client.set(TENANT, message('a', 'x', { expirySeconds: 10 }), NO_LIMITS)
@@ -240,7 +243,7 @@ describe('expiry', () => {
     expectExactBooks(ranges)
   })
 
-  test('a replaced message does not expire with the one before', async () => {
+  test('a replacement does not expire with the message that it replaced', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     await client.set(TENANT, message('a', 'x', { expirySeconds: 10 }), NO_LIMITS)
@@ -253,7 +256,7 @@ describe('expiry', () => {
     expect(ranges.ranges[0]!.nextDueMs()).toBe(START_MS + 100_000)
   })
 
-  test('one that expired on its way clears what it would have replaced', async () => {
+  test('a message that expired in flight still clears the one that it replaces', async () => {
     const ranges = new LocalRanges()
     await ranges.client.set(TENANT, message('a', 'x'), NO_LIMITS)
     ranges.nowMs += 5_000
@@ -262,7 +265,7 @@ describe('expiry', () => {
     expectExactBooks(ranges)
   })
 
-  test('expire clears what is old enough, in every range, in slices', async () => {
+  test('expire clears the messages that are old enough, in every range, in slices', async () => {
     const ranges = new LocalRanges([key('b'), key('c')])
     const { client } = ranges
     for (let i = 0; i < 2_500; i++) {
@@ -278,7 +281,7 @@ describe('expiry', () => {
     expect(await client.get('other' as TenantId, 'a')).not.toBe(null)
   })
 
-  test('expire and what was set in the same entry', () => {
+  test('expire sees messages that were set in the same log entry', () => {
     const ranges = new LocalRanges()
     const [range] = ranges.ranges
     const slot = (payload: string) => {
@@ -298,7 +301,7 @@ describe('expiry', () => {
 describe('quotas', () => {
   const refused = { code: 'QUOTA_EXCEEDED' }
 
-  test('topics: a new one beyond is refused, a replacement is not, room comes back', async () => {
+  test('topics: a new one over the limit is rejected, a replacement is not, and clearing frees quota', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     const limits = { topicsMax: 2, bytesMax: Infinity }
@@ -321,7 +324,7 @@ describe('quotas', () => {
     expect(await set('b')).toBe('stored')
   })
 
-  test('what clears a message does not go before it, where other ranges are asked first', async () => {
+  test('a clear does not overtake a set that waits for the usage of other ranges', async () => {
     const { client } = new LocalRanges([key('m')])
     const limits = { topicsMax: 10, bytesMax: Infinity }
     const set = client.set(TENANT, message('a', 'm'), limits)
@@ -330,7 +333,7 @@ describe('quotas', () => {
     expect(await client.get(TENANT, 'a')).toBe(null)
   })
 
-  test('bytes: of what is stored, exact under replacement', async () => {
+  test('bytes: count the stored size, and stay exact across replacements', async () => {
     const ranges = new LocalRanges()
     const { client } = ranges
     await client.set(TENANT, message('a', 'x'.repeat(100)), NO_LIMITS)
@@ -340,13 +343,13 @@ describe('quotas', () => {
     await expect(client.set(TENANT, message('b', 'x'), limits)).rejects.toThrow(`may retain ${bytes} bytes`)
     expect(await client.set(TENANT, message('a', 'y'.repeat(100)), limits)).toBe('stored')
     expect(client.stats()).toEqual({ topics: 1, bytes })
-    // Beyond a limit that was lowered, less is still taken.
+    // After the limit was lowered, a message that is no larger is still accepted.
     expect(await client.set(TENANT, message('a', 'y'), { topicsMax: 0, bytesMax: 0 })).toBe('stored')
     expect(client.stats().bytes).toBe(bytes - 99)
     expectExactBooks(ranges)
   })
 
-  test('hold for a tenant that is spread over several ranges', async () => {
+  test('apply to a tenant that spans several ranges', async () => {
     const ranges = new LocalRanges([key('b'), key('c'), topicKey('other' as TenantId, 'x')])
     const { client } = ranges
     const limits = { topicsMax: 3, bytesMax: Infinity }
@@ -357,13 +360,13 @@ describe('quotas', () => {
     await client.set(TENANT, message('b', ''), limits)
     expect(await client.set(TENANT, message('a/2', 'x'), limits)).toBe('stored')
     await expect(client.set(TENANT, message('b/2', 'x'), limits)).rejects.toMatchObject(refused)
-    // Another node's client has its own picture, and asks.
+    // Another node's client has its own cache, and queries the usage itself.
     const other = new RetainClient(ranges, ranges.observer, systemClock)
     await expect(other.set(TENANT, message('c/2', 'x'), limits)).rejects.toMatchObject(refused)
     expect(client.stats().topics).toBe(3)
   })
 
-  test('are given out in full to a tenant whose range was cut in two', async () => {
+  test("remain fully available after a split of the tenant's range", async () => {
     const ranges = new LocalRanges([key('m')])
     const set = (topic: string) => ranges.client.set(TENANT, message(topic, 'x'), { topicsMax: 10, bytesMax: Infinity })
     for (const topic of ['a', 'b', 'c', 'd', 'x']) await set(topic)
@@ -384,13 +387,13 @@ describe('pages', () => {
   }
   const sorted = TOPICS.toSorted((a, b) => compareBytes(key(a), key(b)))
 
-  test.each([1, 7, 100, 1_000])('of %i go through all ranges in order', async (messagesMax) => {
+  test.each([1, 7, 100, 1_000])('of %i cover all ranges in order', async (messagesMax) => {
     const { client } = await filled()
     const { messages } = await matchAll(client, '#', { messagesMax })
     expect(messages.map(({ topic }) => topic)).toEqual(sorted)
   })
 
-  test('are bounded in bytes, but have one message at least', async () => {
+  test('are bounded in bytes, but contain at least one message', async () => {
     const { client } = await filled()
     const { messages, pages } = await matchAll(client, '+/+', { bytesMax: 1 })
     expect(messages.map(({ topic }) => topic)).toEqual(sorted)
@@ -400,7 +403,7 @@ describe('pages', () => {
     expect(three.messages.length).toBeLessThan(10)
   })
 
-  test('go on after splits and changes in between', async () => {
+  test('continue correctly after splits and concurrent changes', async () => {
     const ranges = await filled()
     const topics: string[] = []
     let after: Uint8Array | null = null
@@ -417,7 +420,7 @@ describe('pages', () => {
     expect(ranges.ranges.length).toBeGreaterThan(20)
   })
 
-  test('only the ranges that can match are asked', async () => {
+  test('only the ranges that can match are queried', async () => {
     const ranges = await filled()
     ranges.queries = 0
     expect((await matchAll(ranges.client, 'f/#')).messages.length).toBe(50)
@@ -425,7 +428,7 @@ describe('pages', () => {
     expect(ranges.queries).toBe(2)
   })
 
-  test('$ topics come for their own filters only', async () => {
+  test('$ topics match only filters that name them', async () => {
     const { client } = new LocalRanges([key('$SYS/b'), key('a')])
     for (const topic of ['$SYS/a', '$SYS/b', '$', 'a', '/', '%']) {
       await client.set(TENANT, message(topic, 'x'), NO_LIMITS)
@@ -439,7 +442,7 @@ describe('pages', () => {
   })
 })
 
-test('a range never begins among the books of another one', () => {
+test('a split never falls inside a usage index', () => {
   const books = Buffer.concat([key('b'), Buffer.of(0)])
   expect(cutNear(key('b/c'))).toEqual(key('b/c'))
   expect(cutNear(key('b').subarray(0, 3))).toEqual(key('b').subarray(0, 3))
@@ -487,7 +490,7 @@ describe('against a model', () => {
     { weight: 1, arbitrary: fc.record({ type: fc.constant('settle' as const) }) },
   )
 
-  test('sets, clears, expiry, splits anywhere, pages: the same as a plain map', async () => {
+  test('random sets, clears, expiry, splits and pages agree with a plain map', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
         const ranges = new LocalRanges([key('a'), key('b'), key('b/a')])
@@ -502,7 +505,7 @@ describe('against a model', () => {
             await client.set(TENANT, next, NO_LIMITS)
             const known = model.get(topic)?.timestamp ?? cleared.get(topic) ?? 0
             if (known <= timestamp) {
-              // A clear is remembered where it cleared something: see TOMBSTONE_MS.
+              // A clear leaves a tombstone only if the topic had a slot: see TOMBSTONE_MS.
               const gone = payload === '' || deadline(next) <= ranges.nowMs
               if (!gone) {
                 model.set(topic, next)
@@ -521,7 +524,7 @@ describe('against a model', () => {
               each.cut > 5 ? Buffer.concat([whole, Buffer.of(0, 2)]) : whole.subarray(0, whole.length - (each.cut % 3)),
             )
           } else if (each.type === 'time') {
-            // What the harness removes on time, the model forgets on time.
+            // The model expires messages at the same time as the harness.
             ranges.nowMs += each.ms
             ranges.settle()
             for (const [topic, known] of model) if (deadline(known) <= ranges.nowMs) model.delete(topic)

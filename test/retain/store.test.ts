@@ -36,7 +36,7 @@ function openStore(world: World, engine: MemoryEngine, splits: string[]) {
 }
 
 describe('on a store', () => {
-  test('timed work is done by itself: expiry, and the books of both halves after a split', async () => {
+  test('expiry, and the index rebuild of both halves of a split, run automatically', async () => {
     const world = new World({ seed: 1 })
     const { store, retain } = openStore(world, new MemoryEngine(), ['c', 'f'])
     for (const [i, topic] of TOPICS.entries()) {
@@ -56,7 +56,7 @@ describe('on a store', () => {
     expect(store.health()).toEqual([])
   })
 
-  test('a restart goes on with what is on the engine', async () => {
+  test('a restart continues from the stored data', async () => {
     const world = new World({ seed: 1 })
     const engine = new MemoryEngine()
     const first = openStore(world, engine, ['c', 'f'])
@@ -73,7 +73,7 @@ describe('on a store', () => {
     expect(await world.resolve(retain.set(TENANT, message('a', 'x', stamped), limits))).toBe('stored')
   })
 
-  test('large messages of one turn are not one entry', async () => {
+  test('large messages from one event loop turn are spread over several log entries', async () => {
     const world = new World({ seed: 1 })
     const { store, retain } = openStore(world, new MemoryEngine(), [])
     const payload = Buffer.alloc(1024 * 1024)
@@ -83,7 +83,7 @@ describe('on a store', () => {
 })
 
 describe('under chaos', () => {
-  test.each(seeds(12))('what was answered is there, and the books are exact, seed %i', async (seed) => {
+  test.each(seeds(12))('acknowledged writes are stored and the usage index is exact, seed %i', async (seed) => {
     const observer = new RetainObserver()
     const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainAnswer, Counted>({
       seed,
@@ -95,7 +95,7 @@ describe('under chaos', () => {
     })
     const { world } = chaos
     const retain = new RetainClient(chaos.client, observer, world.clock)
-    /** By topic, in the order of the calls; each is later than the one before. */
+    /** The writes by topic, in call order. Each has a later timestamp than the one before. */
     const asked = new Map<string, { message: Message; answered: boolean }[]>(TOPICS.map((topic) => [topic, []]))
     let open = 0
     let timestamp = world.clock.now() * 1024
@@ -122,7 +122,7 @@ describe('under chaos', () => {
             const keys = messages.map(({ topic }) => key(topic))
             const sorted = keys.every((each, i) => i === 0 || compareBytes(keys[i - 1]!, each) < 0)
             const matching = messages.every(({ topic }) => topicMatches(filter, topic))
-            if (!sorted || !matching) world.fail(new Error(`Wrong pages of ${filter}`))
+            if (!sorted || !matching) world.fail(new Error(`Wrong pages for ${filter}`))
           },
           () => {},
         ),
@@ -143,7 +143,7 @@ describe('under chaos', () => {
       const shown = messages.find((each) => each.topic === topic)
       const calls = asked.get(topic)!
       const last = calls.findLastIndex(({ answered }) => answered)
-      // Calls of one key are applied in their order: the last answered one, or one after it that got no answer.
+      // Writes to one key apply in order, so the result is the last acknowledged write or a later unacknowledged one.
       const possible = calls.slice(Math.max(0, last)).map((call) => call.message.payload.toString())
       if (last < 0) possible.push('')
       expect(possible).toContain(shown?.payload.toString() ?? '')

@@ -8,18 +8,21 @@ import type { BrokerWorld } from './world.ts'
 
 const AFTER_KILL_MS = 1_500
 const AFTER_CUT_MS = 5_000
-/** Implementation specific error: try again later. */
+/** Reason code "Implementation specific error", which invites a retry. */
 const NOT_NOW = 0x83
 const SERVER_UNAVAILABLE = 0x88
-/** In a DISCONNECT. */
+/** Reason code "Server busy", sent in a DISCONNECT. */
 const SERVER_BUSY = 0x89
 
-/** Each node is the last one in turn. */
+/** Rotates the machines by seed, so that each takes the last role in turn. */
 function inTurn({ machines }: BrokerWorld, seed: number) {
   return [0, 1, 2].map((i) => machines[(seed + i) % 3]) as [Machine, Machine, Machine]
 }
 
-/** Publishers of one node and sessions of another go on, while the third, which leads a range of each service, fails. */
+/**
+ * Checks that publishers on one node and sessions on another recover in time when the third node fails. That node leads
+ * a range of each service.
+ */
 async function expectToGoOn(seed: number, fail: 'kill' | 'isolate', withinMs: number): Promise<void> {
   const it = await spreadCluster(seed)
   const [from, to, fails] = inTurn(it, seed)
@@ -33,17 +36,20 @@ async function expectToGoOn(seed: number, fail: 'kill' | 'isolate', withinMs: nu
   expect(got).toEqual(accepted)
 }
 
-test.each(seeds(4))('the majority goes on within 1.5 s of a kill, seed %i', (seed) =>
+test.each(seeds(4))('the majority recovers within 1.5 s of a kill, seed %i', (seed) =>
   expectToGoOn(seed, 'kill', AFTER_KILL_MS),
 )
 
-test.each(seeds(3))('the majority goes on within 5 s of a cut, seed %i', (seed) =>
+test.each(seeds(3))('the majority recovers within 5 s of a partition, seed %i', (seed) =>
   expectToGoOn(seed, 'isolate', AFTER_CUT_MS),
 )
 
 type Ask = () => Promise<Answer>
 
-/** What a node cannot do alone, with its refusal; `name` says in which range. Each kind has a run of its own: they wait together. */
+/**
+ * Requests that an isolated node must refuse, with the expected reason code. `name` selects the range. Each kind has
+ * its own run, because waiting requests share a queue.
+ */
 const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine, name: string) => Promise<Ask[]>]> = {
   'QoS 1 and 2': [
     NOT_NOW,
@@ -72,36 +78,42 @@ const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine
   ],
 }
 
-/** While nobody knows of the cut; when match leases have ended; when node leases have, and gossip has given the others up. */
+/**
+ * Three moments: before the partition is detected, after match leases expire, and after node leases expire and gossip
+ * declares the others dead.
+ */
 const AFTER = [0, 0, 2_000, 15_000].map((afterMs, i) => ({ afterMs, seed: 4 + i }))
 
 describe.each(Object.entries(ASKS))('the minority refuses %s within 5 s', (_, [refusal, prepare]) => {
-  test.each(AFTER)('$afterMs ms after a cut, and no more when it has healed, seed $seed', async ({ afterMs, seed }) => {
-    const it = await spreadCluster(seed)
-    const { world } = it
-    const [other, , alone] = inTurn(it, seed)
-    const local = await connected(it, alone, { id: 'local', filters: ['here'] })
-    const asks: Ask[] = []
-    for (const name of THIRDS) {
-      await connected(it, other, { id: `${name}-reads`, filters: [name], ...KEPT })
-      asks.push(...(await prepare(it, alone, name)))
-    }
-    const askAll = () => world.resolve(Promise.all(asks.map((ask) => ask())))
+  test.each(AFTER)(
+    '$afterMs ms after a partition, and accepts them after it heals, seed $seed',
+    async ({ afterMs, seed }) => {
+      const it = await spreadCluster(seed)
+      const { world } = it
+      const [other, , alone] = inTurn(it, seed)
+      const local = await connected(it, alone, { id: 'local', filters: ['here'] })
+      const asks: Ask[] = []
+      for (const name of THIRDS) {
+        await connected(it, other, { id: `${name}-reads`, filters: [name], ...KEPT })
+        asks.push(...(await prepare(it, alone, name)))
+      }
+      const askAll = () => world.resolve(Promise.all(asks.map((ask) => ask())))
 
-    it.isolate(alone)
-    await world.run(afterMs)
-    const answers = await askAll()
-    expect(answers.map(({ code }) => code)).toEqual(asks.map(() => refusal))
-    expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeLessThan(AFTER_CUT_MS)
-    local.send({ cmd: 'publish', topic: 'here', payload: 'now', qos: 0, retain: false, dup: false })
-    await world.run(100)
-    expect(local.got).toEqual(['now'])
+      it.isolate(alone)
+      await world.run(afterMs)
+      const answers = await askAll()
+      expect(answers.map(({ code }) => code)).toEqual(asks.map(() => refusal))
+      expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeLessThan(AFTER_CUT_MS)
+      local.send({ cmd: 'publish', topic: 'here', payload: 'now', qos: 0, retain: false, dup: false })
+      await world.run(100)
+      expect(local.got).toEqual(['now'])
 
-    it.heal()
-    await until(it, () => alone.node!.ready)
-    await world.run(AFTER_CUT_MS)
-    expect((await askAll()).filter(({ code }) => code >= 0x80)).toEqual([])
-  })
+      it.heal()
+      await until(it, () => alone.node!.ready)
+      await world.run(AFTER_CUT_MS)
+      expect((await askAll()).filter(({ code }) => code >= 0x80)).toEqual([])
+    },
+  )
 })
 
 test('the minority refuses within 5 s, however long gossip takes to suspect the others', async () => {

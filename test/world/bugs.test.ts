@@ -2,11 +2,14 @@ import { describe, expect, test } from 'vitest'
 import { BUGS, type Bug, QUIET } from './bugs.ts'
 import { run } from './run.ts'
 
-/** Seeds within which each is caught. First comes the one that the bug names: it caught it when it was last looked at. */
+/**
+ * Each bug must be caught within this many seeds. The bug's own seed is tried first, because it is known to have caught
+ * it.
+ */
 const TRIES_MAX = 12
 const TEST_MS_MAX = 300_000
 
-describe('a planted bug breaks its promise', () => {
+describe('a planted bug is caught by the checkers', () => {
   test.each(Object.entries(BUGS))(
     '%s',
     async (_, bug) => {

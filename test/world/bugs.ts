@@ -13,14 +13,14 @@ import { RetainClient } from '../../src/retain/client.ts'
 import { MATCH_BUGS } from '../kv/store/match-bugs.ts'
 import type { RunOptions } from './run.ts'
 
-/** A mistake in the broker that ships. `plant` makes it; what that returns takes it back. */
+/** A bug to plant in the production code. `plant` installs it and returns a function that removes it. */
 export interface Bug {
   plant(): () => void
-  /** The promise that it breaks, by the beginning of what is said. */
+  /** Matches the checker message of the guarantee that the bug violates. */
   breaks: RegExp
-  /** Where it is most often seen; else where nothing is wrong. */
+  /** The run options that expose the bug best. By default, a run without faults. */
   where?: RunOptions
-  /** Catches it soon. */
+  /** A seed that is known to catch the bug. */
   seed: number
 }
 
@@ -36,7 +36,7 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
   return () => Object.defineProperty(prototype, name, before)
 }
 
-/** What becomes of a command of `inbox` before it leaves its node: `send` proposes it. */
+/** Intercepts `inbox` commands of one type before they leave their node. `send` proposes a command. */
 function onCommand<Type extends Command['type']>(
   type: Type,
   act: (command: Of<Type>, done: Done, send: (command: Command, done: Done) => void) => void,
@@ -54,7 +54,7 @@ function onCommand<Type extends Command['type']>(
 }
 
 const ignore = (): void => {}
-// What is lost is not found by waiting: where nothing is broken all else is there at once.
+// A short settle time is enough: without faults, every message that is not lost arrives immediately.
 const BUSY: RunOptions = { nodes: 3, durationMs: 2_500, actMs: 100, meanMs: {}, settleMsMax: 5_000 }
 const BROKEN: RunOptions = { ...BUSY, durationMs: 5_000, settleMsMax: 20_000 }
 const CRASHES: RunOptions = { ...BROKEN, meanMs: { crash: 1_500, 'all power lost': 3_000, 'slow disk': 2_000 } }
@@ -78,7 +78,7 @@ export const BUGS: Record<string, Bug> = {
     seed: 3,
     where: { ...BUSY, meanMs: { 'clock jump': 1_000 } },
   },
-  'a publish is answered before it is committed': {
+  'a publish is acknowledged before it is committed': {
     plant: () =>
       onCommand('insert', (command, done, send) => {
         send(command, ignore)
@@ -88,7 +88,7 @@ export const BUGS: Record<string, Bug> = {
     seed: 3,
     where: CRASHES,
   },
-  'PUBREC leaves before the number of the publish is committed': {
+  'PUBREC is sent before the publish number is committed': {
     plant: () => {
       let number = 0
       return onCommand('receive', (_command, done) => {
@@ -98,12 +98,12 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M2/,
     seed: 2,
   },
-  'PUBREL leaves before the PUBREC is committed': {
+  'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
     seed: 12,
   },
-  'what is tried again has no number': {
+  'a retried command is not deduplicated': {
     plant: () => {
       const { admit } = Streams.prototype
       return replace(Streams.prototype, 'admit', function (this: Streams, run: Run, ...rest: [number, never[]]) {
@@ -115,7 +115,7 @@ export const BUGS: Record<string, Bug> = {
     seed: 10,
     where: CUTS,
   },
-  'a later connection does not end the older one': {
+  'a new connection does not close the older one': {
     plant: () => {
       const undo = [
         replace(Registry.prototype, 'claim', () => null),
@@ -128,12 +128,12 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M4/,
     seed: 1,
   },
-  'a goodbye does not take the will along': {
+  'DISCONNECT does not discard the will': {
     plant: () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
     breaks: /M6/,
     seed: 2,
   },
-  'a node is given up while it has its connections': {
+  'a session is detached while its connection is still open': {
     plant: () =>
       onCommand('attach', (command, done, send) =>
         send(command, (error, response) => {
@@ -148,7 +148,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M6/,
     seed: 3,
   },
-  'what was sent counts as acknowledged when the session resumes': {
+  'sent messages count as acknowledged when the session resumes': {
     plant: () => {
       const { query } = RoutedClient.prototype
       return replace(
@@ -164,7 +164,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M1|M7|not settled/,
     seed: 1,
   },
-  'what is sent again has no DUP': {
+  'a redelivery has no DUP flag': {
     plant: () => {
       const { deliverEntries } = Outbound.prototype
       return replace(
@@ -179,7 +179,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M9/,
     seed: 1,
   },
-  'a packet id is given twice': {
+  'a packet id is allocated twice': {
     plant: () => {
       const { take } = PacketIds.prototype
       const last = new WeakMap<PacketIds, number>()
@@ -193,7 +193,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M9/,
     seed: 2,
   },
-  'a SUBACK leaves without its route': {
+  'a SUBACK is sent without its route': {
     plant: () => {
       const { change } = DistClient.prototype
       let routes = 0
@@ -205,14 +205,14 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M1|M6|M7/,
     seed: 3,
   },
-  'a SUBACK leaves before the lease barrier': {
+  'a SUBACK is sent before the lease barrier': {
     plant: MATCH_BUGS['answers wait for nobody']!,
     breaks: /M1/,
     seed: 6,
-    // While all subscribe, cuts that are shorter than a match lease.
+    // Partitions shorter than a match lease, while the clients subscribe.
     where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
   },
-  'a message is stored after those that follow it': {
+  'a message is stored after later ones': {
     plant: () => {
       let inserts = 0
       const late: (() => void)[] = []
@@ -224,12 +224,12 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M3/,
     seed: 1,
   },
-  'what a member has confirmed goes back to its group': {
+  'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
     seed: 1,
   },
-  'a retained message is answered and not kept': {
+  'a retained message is acknowledged but not stored': {
     plant: () => {
       const { set } = RetainClient.prototype
       let messages = 0
@@ -240,7 +240,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M5/,
     seed: 1,
   },
-  'matches are not of the tenant': {
+  'matching ignores the tenant': {
     plant: () => {
       const { match } = DistClient.prototype
       return replace(DistClient.prototype, 'match', function (this: DistClient, _tenant: never, topic: string) {
@@ -250,7 +250,7 @@ export const BUGS: Record<string, Bug> = {
     breaks: /M1|M8/,
     seed: 1,
   },
-  'what is retained is found by another tenant': {
+  'retained messages leak to another tenant': {
     plant: () => {
       const { match } = RetainClient.prototype
       type Asked = Parameters<typeof match>

@@ -5,13 +5,13 @@ import { GROUP, type Ledger, matches, type Publish } from './history.ts'
 import { MEET_MS } from './ownership.ts'
 import type { BrokerWorld } from './world.ts'
 
-/** What is on its way within the cluster arrives within this, while nothing is wrong. */
+/** Without faults, a message in flight between nodes arrives within this time. */
 const SPREAD_MS = 2_000
 const MEMBER_DIED = "group message lost with a clean member's node"
 /** This exception is inferred from times rather than observed for each message, so a run may use it only this often. */
 const MEMBER_DIED_MAX = 20
 
-/** The nine promises of MQTT over all clients, as far as a single packet does not show them. */
+/** Checks the guarantees M1 to M9 across all clients, where a single packet cannot show a violation. */
 export class Checks {
   readonly #it: BrokerWorld
   readonly #ledger: Ledger
@@ -29,12 +29,13 @@ export class Checks {
     it.apartUntilMs = () => faults.apartUntilMs
   }
 
-  /** What somebody should have by now, and has not; null: nothing. */
+  /** Describes a message that a client should have received by now but has not, or returns null. */
   missing(): string | null {
     this.#excused.clear()
     for (const device of this.#devices) {
       const { overdue } = device.session
-      if (overdue !== undefined) return `M5: ${device.name} has something older than message ${overdue.number}`
+      if (overdue !== undefined)
+        return `M5: ${device.name} last received something older than message ${overdue.number}`
       for (const subscription of device.subscriptions) {
         if (subscription.untilMs !== Number.POSITIVE_INFINITY || subscription.qos === 0) continue
         const lacks = this.#missingOf(device, subscription)
@@ -44,12 +45,12 @@ export class Checks {
     return this.#missingOfGroups() ?? this.#missingWill() ?? this.#twice()
   }
 
-  /** M4: of several connections of a client one is left, some time after the nodes have met. */
+  /** M4: some time after the nodes have reconnected, only one connection per client id remains. */
   #twice(): string | null {
     for (const device of this.#devices) {
       const open = device.links.filter(({ state, ownsSinceMs }) => state === 'open' && ownsSinceMs !== null)
       if (open.length < 2) continue
-      const what = `M4: ${open.map(({ name }) => name).join(' and ')} are there`
+      const what = `M4: ${open.map(({ name }) => name).join(' and ')} are connected at the same time`
       const sinceMs = this.#ledger.nowMs - Math.max(...open.map(({ connectedMs }) => connectedMs))
       if (Math.min(sinceMs, this.#faults.metMs) > MEET_MS) device.fail(what)
       return what
@@ -57,7 +58,7 @@ export class Checks {
     return null
   }
 
-  /** M1: what was accepted after the SUBACK is there. */
+  /** M1: every message accepted after the SUBACK was delivered. */
   #missingOf(device: Device, subscription: Subscription): string | null {
     if (subscription.filter.startsWith('$share')) return null
     for (const publish of this.#ledger.publishes) {
@@ -73,14 +74,14 @@ export class Checks {
         this.#excuse(publish, 'retransmitted QoS 2 message not sent to a clean subscriber')
         continue
       }
-      return `M1: message ${publish.number} of ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, is not at ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
+      return `M1: message ${publish.number} from ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, did not reach ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
     }
     return null
   }
 
   /**
-   * What is published at another node than a live subscriber's is accepted in that node's memory: it is lost where that
-   * dies before it has reached the subscriber's, and it is not sent where that holds the subscriber's for gone.
+   * A message for a clean subscriber on another node is acknowledged from the publishing node's memory. It is lost if
+   * that node dies before forwarding it, and it is not sent if that node considers the subscriber's node dead.
    */
   #mayMiss({ nodes, sentMs, answeredMs }: Publish, { current }: Device): boolean {
     const { machines, partings } = this.#it
@@ -96,8 +97,8 @@ export class Checks {
   }
 
   /**
-   * QoS 2 that a session sends again after a fault may have its number already, though it never was routed: live
-   * subscribers, who cannot tell a repetition, do not get it (`Repetition` of the router).
+   * A QoS 2 message that is resent after a fault may already have a publish number although it was never routed. The
+   * router then treats it as a duplicate and skips clean subscribers, which cannot deduplicate.
    */
   #mayBeRepetition({ qos, attempts, publisher, sentMs, answeredMs }: Publish): boolean {
     if (qos !== 2 || attempts === 1 || !this.#faults.broken(sentMs, answeredMs)) return false
@@ -127,7 +128,7 @@ export class Checks {
       if (sentTo.some(({ groupDeliveries }) => groupDeliveries.get(publish) !== 1)) {
         this.#excuse(publish, 'group message sent to a clean member at QoS 0 or 2')
       } else if (clean.some((link) => this.#diedWithMember(publish, link))) this.#excuse(publish, MEMBER_DIED)
-      else return `M7: no member of the group has message ${publish.number}, by ${[...publish.nodes]}`
+      else return `M7: no member of the group received message ${publish.number}, published on ${[...publish.nodes]}`
     }
     return null
   }
@@ -148,20 +149,20 @@ export class Checks {
     this.#excused.set(publish, exception)
   }
 
-  /** M6: a connection that ended without a goodbye is told of. */
+  /** M6: the will of a connection that ended without DISCONNECT is published. */
   #missingWill(): string | null {
     for (const device of this.#devices) {
       for (const [link, { publish, delaySeconds }] of device.wills) {
         if (link.ownsSinceMs === null || link.state !== 'closed' || link.ended === 'disconnect' || delaySeconds > 0)
           continue
         const lacks = this.#watchers(publish).find(({ session }) => !session.seen.has(publish.number))
-        if (lacks !== undefined) return `M6: will ${publish.number} of ${link.name} is not at ${lacks.name}`
+        if (lacks !== undefined) return `M6: will ${publish.number} of ${link.name} did not reach ${lacks.name}`
       }
     }
     return null
   }
 
-  /** Who was subscribed to the will's topic when its connection came, and still is. */
+  /** Returns the clients that have been subscribed to the will's topic since its CONNECT. */
   #watchers({ topic, sentMs, tenant }: Publish): Device[] {
     return this.#devices.filter((device) => {
       if (device.tenant !== tenant || !device.persistent) return false
@@ -172,7 +173,7 @@ export class Checks {
     })
   }
 
-  /** What nobody may have, when nothing is missing any more. */
+  /** Checks for messages that must not have been delivered. Call it once nothing is missing. */
   tooMuch(): void {
     for (const exception of this.#excused.values()) this.#it.count(`excused: ${exception}`)
     const lost = [...this.#excused.values()].filter((exception) => exception === MEMBER_DIED).length
@@ -184,10 +185,10 @@ export class Checks {
         this.#it.count('wills')
         if (link.withdrewWill) this.#checkWithdrawnWill(link, publish)
         if (link.state === 'open')
-          device.fail(`M6: will ${publish.number} of ${link.name}, which is there, was published`)
+          device.fail(`M6: will ${publish.number} of ${link.name} was published while it is still connected`)
         const lacks = this.#watchers(publish).find((watcher) => !seen.includes(watcher))
         if (lacks !== undefined)
-          device.fail(`M6: will ${publish.number} of ${link.name} is at ${seen[0]!.name}, not at ${lacks.name}`)
+          device.fail(`M6: will ${publish.number} of ${link.name} reached ${seen[0]!.name} but not ${lacks.name}`)
       }
     }
   }
@@ -203,7 +204,7 @@ export class Checks {
     } else link.device.fail(`M6: will ${number} of ${link.name} was published after its DISCONNECT`)
   }
 
-  /** M5: a new subscriber finds something on each topic that has something; null = it has. */
+  /** M5: a new subscriber receives a message for every topic that has a retained one. Returns null if it did. */
   missingRetained(tenant: string, found: ReadonlyMap<string, Publish>): string | null {
     for (const { retain, tenant: of, outcome, topic, number } of this.#ledger.publishes) {
       if (!retain || of !== tenant || outcome !== 'accepted' || found.has(topic)) continue
@@ -212,14 +213,14 @@ export class Checks {
     return null
   }
 
-  /** M5: what it finds is the last that was accepted, or one that may be later. */
+  /** M5: the retained message is the last accepted one, or one that may have been later. */
   retained(tenant: string, found: ReadonlyMap<string, Publish>): void {
     for (const accepted of this.#ledger.publishes) {
       if (!accepted.retain || accepted.tenant !== tenant || accepted.outcome !== 'accepted') continue
       const kept = found.get(accepted.topic)!
       const what = `message ${accepted.number}, retained on ${accepted.topic} of ${tenant}`
       if (kept !== accepted && accepted.sentMs > kept.answeredMs) {
-        this.#ledger.fail(`M5: ${what}, gave way to ${kept.number}, which is older`)
+        this.#ledger.fail(`M5: ${what}, was replaced by the older message ${kept.number}`)
       }
     }
   }

@@ -5,7 +5,7 @@ import type { Line } from './fake-socket.ts'
 import { GROUP, type Publish } from './history.ts'
 import type { Machine } from './node.ts'
 
-/** What the broker answers to a client's packet; to a PUBLISH, by its QoS. */
+/** The broker's response to each type of client packet. For PUBLISH it depends on the QoS. */
 const ANSWERS: Partial<Record<Packet['cmd'], Packet['cmd']>> = {
   pubrec: 'pubrel',
   pubrel: 'pubcomp',
@@ -20,7 +20,10 @@ export interface Membership {
   untilMs: number
 }
 
-/** One network connection of a client: its packets, by an independent codec, and what each may say. */
+/**
+ * One network connection of a client. It decodes packets with an independent codec and checks each one that the broker
+ * sends.
+ */
 export class Link {
   readonly number: number
   readonly machine: Machine
@@ -28,12 +31,12 @@ export class Link {
   state: 'connecting' | 'open' | 'closed' = 'connecting'
   /** When the CONNACK left the broker; null before. */
   ownsSinceMs: number | null = null
-  /** The client does not listen any more, as one that is on another network by now. */
+  /** The client ignores incoming packets, as if it had moved to another network. */
   deaf = false
-  /** How the client ended it; null: it has not. */
+  /** How the client ended the connection, or null if it has not. */
   ended: 'disconnect' | 'will' | 'cut' | null = null
   readonly cleanStart: boolean
-  /** The inbox service knows of it: it has a session that outlives it, or a will. */
+  /** Whether the inbox service tracks this connection, because it has a persistent session or a will. */
   readonly kept: boolean
   readonly connectedMs: number
   endedMs = 0
@@ -49,11 +52,11 @@ export class Link {
   #line: Line | null = null
   readonly #parser
   #parsed: Packet[] = []
-  /** PUBACKs and PUBRECs that the broker owes, in the order of the publishes. */
+  /** The PUBACKs and PUBRECs that the broker has yet to send, in the order of the publishes. */
   readonly #owed: { cmd: 'puback' | 'pubrec'; id: number }[] = []
-  /** When the client asked for an answer, by its kind and packet id. */
+  /** When the client sent each request, by response type and packet id. */
   readonly #askedMs = new Map<string, number>()
-  /** Packet ids of the broker's that are in use on this connection. */
+  /** The broker's packet ids that are in use on this connection. */
   readonly #inFlight = new Set<number>()
 
   constructor(
@@ -69,7 +72,7 @@ export class Link {
     this.connectedMs = device.ledger.nowMs
     this.#parser = mqtt.parser({ protocolVersion: device.version })
     this.#parser.on('packet', (packet) => void this.#parsed.push(packet))
-    this.#parser.on('error', (error) => device.fail(`The broker sends what is no packet: ${error.message}`))
+    this.#parser.on('error', (error) => device.fail(`The broker sent a malformed packet: ${error.message}`))
   }
 
   get name(): string {
@@ -91,7 +94,7 @@ export class Link {
     return this.#incarnation !== incarnationOf(this.machine)
   }
 
-  /** False: nobody listens there. */
+  /** Opens the connection and sends CONNECT. Returns false if the node is not listening. */
   open(connect: IConnectPacket): boolean {
     this.#line = this.device.it.dial(this.machine, {
       leaving: (bytes) => this.#leaving(bytes),
@@ -113,10 +116,10 @@ export class Link {
     for (const each of bytes) this.#line!.send(each)
   }
 
-  /** As a client that says goodbye, in so many words or without any. */
+  /** Ends the connection from the client's side, with or without a DISCONNECT. */
   end(how: 'disconnect' | 'will' | 'cut' | 'silent'): void {
     if (this.state === 'closed') return
-    // Version 4 has no word for a goodbye that leaves the will.
+    // MQTT 3.1.1 has no DISCONNECT that keeps the will.
     this.ended = how === 'silent' ? 'cut' : how === 'will' && this.device.version === 4 ? 'disconnect' : how
     this.endedMs = this.device.ledger.nowMs
     if (how === 'disconnect' || how === 'will') {
@@ -127,7 +130,7 @@ export class Link {
     } else this.#line!.cut(how === 'silent')
   }
 
-  /** Reads nothing for a while. */
+  /** Stops reading for a while. */
   stop(): void {
     this.#line?.stop()
   }
@@ -136,7 +139,7 @@ export class Link {
     this.#line?.go()
   }
 
-  /** The client is done with a packet id of the broker's. */
+  /** Marks one of the broker's packet ids as fully acknowledged. */
   done(id: number): void {
     this.#inFlight.delete(id)
   }
@@ -169,7 +172,7 @@ export class Link {
     }
   }
 
-  /** What a packet may say is decided when it leaves: what is on its way cannot be called back. */
+  /** Checks a packet at the time the broker sends it, because a packet in flight cannot be recalled. */
   #left(packet: Packet): void {
     const { device } = this
     if (looksPermanent(packet, device.version)) {
@@ -202,8 +205,8 @@ export class Link {
   }
 
   /**
-   * What a node was asked before it stood still, it may answer in the moment that it goes on: it could as well have stopped
-   * just before the write, and no client can tell that from a slow network.
+   * A node may answer a request from before a pause at the moment it resumes. It could equally have paused just before
+   * the write, and no client can distinguish that from a slow network.
    */
   #answers(packet: Packet): void {
     const { fromMs, untilMs } = this.machine.process.stood
@@ -220,15 +223,17 @@ export class Link {
     if (this.memberships.some(({ untilMs }) => untilMs >= publish.sentMs)) this.groupDeliveries.set(publish, qos)
     if (qos === 0) return
     const { member, attempts } = publish
-    // Whether a member without a session had it is known to nobody who gets it again from its publisher.
+    // If the publisher resent the message, the broker cannot know that a clean member already received it.
     const known = member !== null && member !== device && (member.persistent || attempts === 1)
     if (known && device.filters.includes(GROUP)) {
-      device.fail(`M7: ${this.name} gets message ${publish.number} of a group though ${member.name} has it`)
+      device.fail(`M7: ${this.name} received group message ${publish.number} though ${member.name} already has it`)
     }
     if (this.#inFlight.has(messageId!)) device.fail(`M9: packet id ${messageId} is used twice on ${this.name}`)
     this.#inFlight.add(messageId!)
     if (this.#inFlight.size > device.receiveMaximum) {
-      device.fail(`M9: ${this.#inFlight.size} messages in flight on ${this.name}, of ${device.receiveMaximum}`)
+      device.fail(
+        `M9: ${this.#inFlight.size} messages in flight on ${this.name}, above its Receive Maximum of ${device.receiveMaximum}`,
+      )
     }
   }
 
@@ -236,7 +241,7 @@ export class Link {
     const head = this.#owed.shift()
     if (head === undefined || head.cmd !== cmd || head.id !== id) {
       const owed = head === undefined ? 'nothing' : `${head.cmd} ${head.id}`
-      this.device.fail(`M9: ${cmd} ${id} leaves on ${this.name} where ${owed} is owed`)
+      this.device.fail(`M9: the broker sent ${cmd} ${id} on ${this.name}, expected ${owed}`)
     }
   }
 

@@ -20,20 +20,20 @@ export interface DeviceOptions {
   version: 4 | 5
   /** Its session outlives its connections. */
   persistent: boolean
-  /** Messages in flight that it takes. */
+  /** The client's Receive Maximum. */
   receiveMaximum: number
   keepAliveSeconds: number
   /** It uses a packet id again as soon as the broker has acknowledged or refused it. */
   reusesPacketIds?: boolean
 }
 
-/** A filter of the session, as the broker confirmed it. */
+/** A subscription of the session, as the broker confirmed it. */
 export interface Subscription {
   readonly filter: string
   qos: QoS
-  /** When its SUBACK came; infinite before. */
+  /** When its SUBACK arrived, or infinity before that. */
   sinceMs: number
-  /** When an UNSUBSCRIBE went out, or the session was given up: nothing can be asked of it from then on. */
+  /** When the client sent UNSUBSCRIBE or abandoned the session. No deliveries are required after that. */
   untilMs: number
 }
 
@@ -42,12 +42,12 @@ export interface WillPlan {
   delaySeconds: number
 }
 
-/** Publishes under way at a time. */
+/** Maximum publishes in flight. */
 const OUTGOING_MAX = 12
 
 /**
- * A client that keeps to MQTT, whatever happens to its connections: it sends again what was not answered, acknowledges
- * what comes, and notices what the broker may not do.
+ * A client that follows MQTT whatever happens to its connections. It resends unacknowledged packets, acknowledges
+ * deliveries, and reports protocol violations by the broker.
  */
 export class Device {
   readonly it: BrokerWorld
@@ -60,20 +60,22 @@ export class Device {
   readonly keepAliveSeconds: number
   readonly #reusesPacketIds: boolean
   session: SessionState
-  /** All sessions that it had, the last one last. */
+  /** All sessions that the client has had, oldest first. */
   readonly sessions: SessionState[]
-  /** Of the session of now, and those that ended. */
+  /** The subscriptions of the current session and of ended ones. */
   readonly subscriptions: Subscription[] = []
   readonly links: Link[] = []
   readonly wills = new Map<Link, WillPlan>()
-  /** The last connection that was accepted, as its client knows. */
+  /** The last connection that the client knows to be accepted. */
   current: Link | null = null
-  /** When the broker gave the session to the latest connection that this client has heard of. */
+  /** When the broker gave the session to the latest connection that the client knows about. */
   #ownedSinceMs = 0
   readonly #ownership = new Ownership()
-  /** It has begun anew, and the broker has not heard of that: until then it says so with each CONNECT [MQTT-3.2.2-4]. */
-  #beginsAnew = false
-  /** The broker has a session that this client has not given up. */
+  /**
+   * The client has discarded its session, and sets Clean Start on every CONNECT until one is accepted [MQTT-3.2.2-4].
+   */
+  #needsCleanStart = false
+  /** The broker has a session that this client has not discarded. */
   #established = false
   /** The last connection had Clean Start and may have been accepted while the old session could not be deleted. */
   #cleanStartUnconfirmed = false
@@ -106,12 +108,12 @@ export class Device {
     return this.current?.state === 'open'
   }
 
-  /** A SUBSCRIBE or UNSUBSCRIBE of its own is not answered. */
+  /** Whether a SUBSCRIBE or UNSUBSCRIBE is in flight. */
   get changing(): boolean {
     return this.#pending.size > 0
   }
 
-  /** Nothing of its own is under way. */
+  /** Whether the client has no requests in flight. */
   get idle(): boolean {
     const { outgoing, incoming, unacknowledged } = this.session
     return outgoing.length + incoming.size + unacknowledged.size + this.#pending.size === 0
@@ -121,19 +123,19 @@ export class Device {
     return this.ledger.fail(reason)
   }
 
-  // --- what it does
+  // --- client actions
 
   connect(machine: Machine, { cleanStart = false, will }: { cleanStart?: boolean; will?: WillPlan } = {}): Link | null {
-    if (cleanStart) this.#giveUp()
-    this.#beginsAnew ||= cleanStart
-    const clean = this.#beginsAnew
+    if (cleanStart) this.#discardSession()
+    this.#needsCleanStart ||= cleanStart
+    const clean = this.#needsCleanStart
     const kept = will !== undefined || this.#keeps(clean)
     const link = new Link(this, machine, { number: this.links.length + 1, cleanStart: clean, kept })
     this.links.push(link)
     if (will !== undefined) this.wills.set(link, will)
     const packet: IConnectPacket = {
       ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: this.version, clientId: this.id },
-      // Before version 5 a session that ends with its connection is a clean one.
+      // Before MQTT 5, a session that ends with its connection must be a clean session.
       clean: clean || (this.version === 4 && !this.persistent),
       keepalive: this.keepAliveSeconds,
       username: `${this.tenant}/${this.id}`,
@@ -145,11 +147,11 @@ export class Device {
     return link.open(packet) ? link : null
   }
 
-  /** False where too much is under way. */
+  /** Publishes a message. Returns false if it cannot, for example because too many are in flight. */
   publish(fields: Pick<Publish, 'topic' | 'qos' | 'retain'>): boolean {
     const { outgoing } = this.session
-    // Of a session that begins anew the old connection knows nothing: packet ids would meet there.
-    if (!this.connected || this.#beginsAnew || outgoing.length >= OUTGOING_MAX) return false
+    // During a clean start, the old connection must not be used: the packet ids of the two sessions would collide.
+    if (!this.connected || this.#needsCleanStart || outgoing.length >= OUTGOING_MAX) return false
     const publish = this.ledger.add({ ...fields, tenant: this.tenant, publisher: this.name, will: false })
     const id = fields.qos === 0 ? 0 : this.#reusesPacketIds ? this.session.lowestFreeId() : this.session.nextId()
     if (fields.qos > 0) outgoing.push({ id, publish, state: 'sent' })
@@ -158,7 +160,7 @@ export class Device {
     return true
   }
 
-  /** @param retainHandling 0: what is retained comes */
+  /** @param retainHandling 0 requests the retained messages */
   subscribe(filter: string, qos: QoS, retainHandling = 0): void {
     const { current } = this
     if (current === null || !this.connected) return
@@ -179,14 +181,14 @@ export class Device {
     current.send({ cmd: 'unsubscribe', messageId: id, unsubscriptions: [filter] } as Packet)
   }
 
-  /** The filters that it has, or may have. */
+  /** The filters that the client is, or may be, subscribed to. */
   get filters(): string[] {
     return this.subscriptions.filter(({ untilMs }) => untilMs === Number.POSITIVE_INFINITY).map(({ filter }) => filter)
   }
 
-  // --- from a connection
+  // --- connection events
 
-  /** Its CONNACK left the broker. */
+  /** Called when the broker sends the connection's CONNACK. */
   owned(link: Link): void {
     this.#ownership.owned(link, this.ledger.nowMs)
   }
@@ -205,8 +207,8 @@ export class Device {
   }
 
   /**
-   * Of several connections at once the broker has given the session to a later one, as this client knows: what the
-   * older one still carries had left before, and counts for nothing.
+   * Whether the client knows that a later connection has taken over the session. Packets that still arrive on the older
+   * one were sent before the takeover, and are ignored.
    */
   isPast({ ownsSinceMs }: Link): boolean {
     return ownsSinceMs !== null && ownsSinceMs < this.#ownedSinceMs
@@ -241,7 +243,7 @@ export class Device {
     if (this.current === link) {
       this.current = null
       this.#pings()
-      if (!this.#keeps(link.cleanStart)) this.#giveUp()
+      if (!this.#keeps(link.cleanStart)) this.#discardSession()
     }
     this.onLost(link)
   }
@@ -252,15 +254,16 @@ export class Device {
       this.it.count(`CONNACK ${code}`)
       return link.end('cut')
     }
-    if (packet.sessionPresent && this.#beginsAnew && !link.cleanStart) {
-      // It has overtaken the one that begins anew: the broker's session is not this client's [MQTT-3.2.2-4].
-      this.it.count('CONNACK of a session that is over')
+    if (packet.sessionPresent && this.#needsCleanStart && !link.cleanStart) {
+      // This CONNECT overtook the one with Clean Start, so the broker resumed a session that the client has discarded
+      // [MQTT-3.2.2-4].
+      this.it.count('CONNACK for a discarded session')
       return link.end('cut')
     }
     if (packet.sessionPresent && this.#cleanStartUnconfirmed) {
       // The client has no state for this session, so it must not use it [MQTT-3.2.2-4].
       this.it.count('excused: session may have survived a Clean Start without quorum')
-      this.#beginsAnew = true
+      this.#needsCleanStart = true
       return link.end('cut')
     }
     this.#cleanStartUnconfirmed = link.cleanStart && !link.kept && this.ledger.apartSince(link.connectedMs)
@@ -271,7 +274,7 @@ export class Device {
     this.#checkPresent(link, packet.sessionPresent)
     if (older !== null && older !== link && !this.#keeps(older.cleanStart)) {
       older.deaf = true
-      this.#giveUp()
+      this.#discardSession()
     }
     this.#established = this.#keeps(link.cleanStart)
     this.#ping(link)
@@ -280,16 +283,17 @@ export class Device {
     this.onConnected(link)
   }
 
-  /** What the broker says of the session must be what it promised. */
+  /** Checks the Session Present flag against what the broker guarantees. */
   #checkPresent(link: Link, present: boolean): void {
     if (present && link.cleanStart) this.fail(`${link.name}: a session is present after a clean start`)
     if (present && !this.persistent) this.fail(`${link.name}: a session outlived its connection`)
-    // Another one that begins anew may be on its way, and end this session too.
-    if (link.cleanStart) this.#beginsAnew = this.links.some((other) => other.cleanStart && other.state === 'connecting')
+    // Another CONNECT with Clean Start may be in flight, and would end this session too.
+    if (link.cleanStart)
+      this.#needsCleanStart = this.links.some((other) => other.cleanStart && other.state === 'connecting')
     if (present) return
     if (this.#established && !link.cleanStart) this.fail(`M1: the session of ${link.name} is lost`)
-    // Also what another connection had begun meanwhile.
-    if (link.cleanStart || this.session.outgoing.length + this.session.incoming.size > 0) this.#giveUp()
+    // Also discard any state that another connection has created meanwhile.
+    if (link.cleanStart || this.session.outgoing.length + this.session.incoming.size > 0) this.#discardSession()
   }
 
   #took(link: Link, packet: IPublishPacket): void {
@@ -307,7 +311,7 @@ export class Device {
     } else if (qos === 2) this.#later(link, () => link.send({ cmd: 'pubrec', messageId } as Packet))
   }
 
-  /** Whether it may come by a group: also by one that it joins now, or has left. */
+  /** Whether the topic may arrive through a shared group, including one that the client is joining or has left. */
   #shares(topic: string): boolean {
     const filters = [...this.subscriptions, ...this.#pending.values()].map(({ filter }) => filter)
     return topic.startsWith('s/') && filters.some((filter) => filter.startsWith('$share/'))
@@ -320,7 +324,7 @@ export class Device {
     return Math.max(...found.map(({ sinceMs }) => sinceMs), found.length === 0 ? Number.POSITIVE_INFINITY : 0)
   }
 
-  /** Some answers take their time. */
+  /** Sends an acknowledgement, sometimes after a delay. */
   #later(link: Link, answer: () => void): void {
     const { world } = this.it
     const session = this.session
@@ -375,7 +379,7 @@ export class Device {
     this.#pending.delete(messageId!)
   }
 
-  /** Whether the session outlives that connection: before version 5 a clean one does not. */
+  /** Whether the session outlives that connection. Before MQTT 5, a clean session does not. */
   #keeps(cleanStart: boolean): boolean {
     return this.persistent && !(this.version === 4 && cleanStart)
   }
@@ -396,8 +400,8 @@ export class Device {
     } as Packet)
   }
 
-  /** Nothing of this session is asked for any more. */
-  #giveUp(): void {
+  /** Discards the session, after which no deliveries are required for it. */
+  #discardSession(): void {
     this.#established = false
     for (const { publish } of this.session.outgoing) if (publish.outcome === 'open') publish.outcome = 'unknown'
     for (const each of this.subscriptions) this.#over(each)

@@ -1,7 +1,10 @@
 import { verifyNode } from '../../src/node/verify.ts'
 import type { Machine } from './node.ts'
 
-/** What is damaged on the disk of a node, or is not as the node tells of it; null: nothing. */
+/**
+ * Describes corruption on a node's disk, or a mismatch with the statistics that the node reports. Returns null if there
+ * is none.
+ */
 export function wrongWith({ name, node, process, disk }: Machine): string | null {
   const found: Record<string, number> = {}
   const damages: string[] = []
@@ -23,7 +26,7 @@ export function wrongWith({ name, node, process, disk }: Machine): string | null
   const { topics: retained, bytes: retainedBytes } = retain.stats()
   const told = { sessions, attached, queued, queuedBytes, routes: dist.stats().routes, retained, retainedBytes }
   for (const [what, count] of Object.entries(told)) {
-    if (count !== (found[what] ?? 0)) return `${name}: tells of ${count} ${what}, ${found[what] ?? 0} are there`
+    if (count !== (found[what] ?? 0)) return `${name}: reports ${count} ${what}, but ${found[what] ?? 0} are stored`
   }
   return null
 }

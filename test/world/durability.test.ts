@@ -12,7 +12,7 @@ const CONNACK = 2
 const PUBACK = 4
 const SUBACK = 9
 
-/** A client, and the kinds of the packets that it was sent. */
+/** Connects a client and records the types of the packets that it receives. */
 function connect(machine: Machine, tenant: string, clientId: string) {
   const heard: number[] = []
   const leaving = (bytes: Buffer) => () => void heard.push(bytes[0]! >> 4)
@@ -35,7 +35,7 @@ beforeAll(async () => {
   await world.runUntil(() => machines.every((machine) => machine.node!.ready && isFollowed(machine)), 120_000)
   for (const durability of DURABILITIES) {
     for (const { node } of machines) node!.settings.set(durability as TenantId, { durability })
-    // A session that is away: what is for it is stored.
+    // An offline session, so that its messages are stored.
     const away = connect(machines[0]!, durability, 'away')
     await world.runUntil(() => away.has(CONNACK))
     away.send({ type: 'subscribe', packetId: 1, subscriptions: [subscriptionOf('#', { qos: 1 })], properties: {} })
@@ -44,32 +44,35 @@ beforeAll(async () => {
   }
 })
 
-/** Which tenants' publishers are answered within 300 ms, whichever node they are at, and then which are at all. */
-async function answered(badDay: () => void, goodDay: () => void): Promise<[soon: string[], all: string[]]> {
+/**
+ * Returns the tenants whose publishers, on any node, are acknowledged within 300 ms of the fault, and those
+ * acknowledged eventually.
+ */
+async function answered(injectFault: () => void, heal: () => void): Promise<[soon: string[], all: string[]]> {
   const publishers = DURABILITIES.flatMap((tenant) =>
     machines.map((machine) => ({ tenant, ...connect(machine, tenant, `to-${machine.name}`) })),
   )
   const who = () => [...new Set(publishers.filter(({ has }) => has(PUBACK)).map(({ tenant }) => tenant))]
   await world.runUntil(() => publishers.every(({ has }) => has(CONNACK)))
-  badDay()
+  injectFault()
   const message = { topic: 't', payload: Buffer.from('x'), qos: 1, retain: true, dup: false, packetId: 1 } as const
   for (const { send } of publishers) send({ type: 'publish', ...message, properties: {} })
   await world.run(300)
   const soon = who()
-  goodDay()
+  heal()
   await world.runUntil(() => publishers.every(({ has }) => has(PUBACK)))
   for (const { line } of publishers) line.cut()
   return [soon, who()]
 }
 
-test('while disks hang, publishers are answered whose messages need only be in the memory of a majority', async () => {
+test('while disks hang, publishes that only need to be in the memory of a majority are acknowledged', async () => {
   const disks = machines.map(({ process, disk }) => process.disk(disk))
   const hang = () => disks.forEach((disk) => void disk.hang())
   const resume = () => disks.forEach((disk) => void disk.resume())
   expect(await answered(hang, resume)).toEqual([['quorum-mem', 'none'], [...DURABILITIES]])
 })
 
-test('while all nodes are cut off from each other, no majority has anything', async () => {
+test('while all nodes are cut off from each other, no publish is acknowledged', async () => {
   const cut = () => {
     for (const from of machines) for (const to of machines) if (from !== to) it.cut(from, to)
   }

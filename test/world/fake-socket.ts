@@ -2,9 +2,9 @@ import type { Transport } from '../../src/mqtt/listener/index.ts'
 import type { World } from '../sim/world.ts'
 import type { Machine } from './node.ts'
 
-/** What a client hears of its connection. */
+/** The events that a client receives from its connection. */
 export interface LineEvents {
-  /** As the broker hands them over. What this returns is called when they have travelled. */
+  /** Called when the broker writes the bytes. The returned function is called when they arrive. */
   leaving(bytes: Buffer): () => void
   closed(): void
 }
@@ -14,10 +14,16 @@ interface Unread {
   read: () => void
 }
 
-/** What all sockets of the world read into: whoever keeps bytes of it without a copy finds them overwritten. */
+/**
+ * The read buffer shared by all simulated sockets. Code that keeps its bytes without copying will find them
+ * overwritten.
+ */
 const shared = Buffer.alloc(1 << 17)
 
-/** A client's connection to a node: bytes in order and late, both ways; broken at any byte, or silent for good. */
+/**
+ * A simulated client connection. It delivers bytes in order with a delay, and can break at any byte or go silent
+ * permanently.
+ */
 export class Line {
   readonly machine: Machine
   readonly transport: BrokerEnd
@@ -30,11 +36,11 @@ export class Line {
   readonly #events: LineEvents
   readonly #arrivals: [number, number] = [0, 0]
   #sends = 0
-  /** The client's side is there. */
+  /** Whether the client's side is open. */
   #open = true
-  /** Nothing travels any more. */
+  /** Whether the connection has stopped carrying bytes. */
   #dead = false
-  /** The client reads nothing. */
+  /** The data that has arrived while the client is not reading. Null while it reads. */
   #stuck: Unread[] | null = null
 
   constructor(world: World, machine: Machine, events: LineEvents) {
@@ -63,7 +69,7 @@ export class Line {
     })
   }
 
-  /** Ends it as a client does that says no more: what was sent arrives first. */
+  /** Closes the client's side gracefully, after the data already sent has arrived. */
   end(): void {
     if (!this.#open) return
     this.#open = false
@@ -71,7 +77,7 @@ export class Line {
     this.onGone()
   }
 
-  /** The network ends it: what is under way is lost; both sides hear of it, unless it is silent. */
+  /** Breaks the connection and loses the data in flight. Both sides are notified unless `silent` is set. */
   cut(silent = false): void {
     if (!this.#open) return
     this.#open = false
@@ -85,7 +91,7 @@ export class Line {
     this.#stuck ??= []
   }
 
-  /** Reads again after {@link stop}. */
+  /** Resumes reading after {@link stop}. */
   go(): void {
     const waiting = this.#stuck ?? []
     this.#stuck = null
@@ -93,7 +99,7 @@ export class Line {
     this.transport.drains()
   }
 
-  /** The broker's process is no more. */
+  /** Called when the broker's process has ended. */
   broke(): void {
     if (!this.#open) return
     this.#dead = true
@@ -144,13 +150,13 @@ export class Line {
   }
 }
 
-/** The node's end: what its front end takes for a socket. */
+/** The node's end of the connection, which the MQTT layer uses in place of a socket. */
 class BrokerEnd implements Transport {
   onData: (buffer: Buffer) => void = () => {}
   onClose: (error: Error | null) => void = () => {}
   onDrain: () => void = () => {}
   readonly #line: Line
-  /** In the process, as long as it lives. */
+  /** Runs a callback in the node's process, if that is still alive. */
   readonly #within: (act: () => void) => void
   #unread: Buffer[] = []
   #paused = false
@@ -164,7 +170,7 @@ class BrokerEnd implements Transport {
     this.#within = within
   }
 
-  // --- from the front end
+  // --- called by the MQTT layer
 
   write(buffer: Buffer): boolean {
     if (this.#ended) return false
@@ -203,7 +209,7 @@ class BrokerEnd implements Transport {
 
   setNoDelay(): void {}
 
-  // --- from the line
+  // --- called by the connection
 
   arrives(bytes: Buffer): void {
     this.#within(() => {

@@ -6,10 +6,10 @@ import type { Machine } from './node.ts'
 import { type Fault, oneOf, type Plan } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
 
-/** Faults by which a node forgets what it has not stored. */
+/** Faults that make a node lose its unpersisted state. */
 const DEADLY: readonly Fault[] = ['crash', 'power loss', 'all power lost', 'wiped disk']
 
-/** Faults by which a node does not hear another one in time, or has forgotten what it heard. */
+/** Faults that delay messages between nodes, or make a node lose the ones that it has received. */
 const SEPARATE: ReadonlySet<Fault> = new Set([
   ...DEADLY,
   ...(['pause', 'slow network'] as const),
@@ -22,23 +22,23 @@ const ignore = (): void => {}
 
 type Way = [from: Machine, to: Machine]
 
-/** A time in which something was wrong. */
+/** The time span of one fault. */
 interface Trouble {
   fault: Fault
   fromMs: number
   untilMs: number
-  /** On which nothing got through meanwhile. */
+  /** The links that were blocked during the fault. */
   ways: readonly Way[]
 }
 
-/** Does to the nodes what the plan says, until it is told to stop; then undoes what can be undone. */
+/** Injects the planned faults until it is stopped, then repairs what can be repaired. */
 export class Faults {
   readonly troubles: Trouble[] = []
   readonly #plan: Plan
   readonly #it: BrokerWorld
   readonly #random: Random
   #calm = false
-  /** Of the fault that strikes now. */
+  /** The links blocked by the fault that is being injected. */
   #ways: readonly Way[] = []
 
   constructor(plan: Plan, it: BrokerWorld) {
@@ -49,7 +49,7 @@ export class Faults {
     for (const [fault, meanMs] of Object.entries(plan.meanMs)) this.#every(fault as Fault, meanMs)
   }
 
-  /** Nothing bad from now on; what is broken is mended. Wall clocks stay wrong, because nothing may depend on them. */
+  /** Stops injecting faults and repairs the active ones. Wall clocks stay wrong, because nothing may depend on them. */
   calm(): void {
     const { world, machines } = this.#it
     this.#calm = true
@@ -64,17 +64,20 @@ export class Faults {
     for (const trouble of this.troubles) trouble.untilMs = Math.min(trouble.untilMs, world.elapsedMs)
   }
 
-  /** Whether anything that touches more than time was wrong between the two, or shortly before. */
+  /** Whether any fault other than a clock jump was active in the interval or shortly before it. */
   troubled(fromMs: number, untilMs: number): boolean {
     return this.troubles.some((trouble) => isBetween(trouble, fromMs, untilMs))
   }
 
-  /** The same, but for what balancers do every day: no message is lost by that. */
+  /** Like {@link troubled}, but ignores routine balancer operations, which must not lose messages. */
   broken(fromMs: number, untilMs: number): boolean {
     return this.troubles.some((trouble) => !USUAL.has(trouble.fault) && isBetween(trouble, fromMs, untilMs))
   }
 
-  /** When the way between two nodes was free, from `ms` on, for long enough that what waited for it has set out. */
+  /**
+   * Returns the first time from `ms` on at which the link between two nodes had been up long enough to send its
+   * backlog.
+   */
   reachedMs(from: Machine, to: Machine, ms: number, faultsBeforeMs = Number.POSITIVE_INFINITY): number {
     let freeMs = ms
     for (const { fromMs, untilMs, ways } of this.troubles) {
@@ -93,12 +96,12 @@ export class Faults {
     })
   }
 
-  /** Until when a node was away, or out of another one's reach. Never: minus infinity. */
+  /** The last time at which a node was down or unreachable from another, or minus infinity if that never happened. */
   get apartUntilMs(): number {
     return Math.max(...this.troubles.filter(({ fault }) => SEPARATE.has(fault)).map(({ untilMs }) => untilMs))
   }
 
-  /** For how long all nodes have been there and reached each other, in ms. */
+  /** How long all nodes have been up and connected to each other, in ms. */
   get metMs(): number {
     return Math.max(0, this.#it.world.elapsedMs - Math.max(0, this.apartUntilMs))
   }
@@ -107,7 +110,7 @@ export class Faults {
     this.#it.world.clock.after(this.#random.float() * meanMs * 2, () => {
       if (this.#calm) return
       this.#ways = []
-      const forMs = this.#strike(fault)
+      const forMs = this.#inject(fault)
       if (forMs !== null) {
         const fromMs = this.#it.world.elapsedMs
         this.#it.count(fault)
@@ -119,8 +122,8 @@ export class Faults {
     })
   }
 
-  /** For how long; null where it could not be done now. */
-  #strike(fault: Fault): number | null {
+  /** Injects a fault. Returns its duration, or null if it cannot be injected now. */
+  #inject(fault: Fault): number | null {
     const machine = oneOf(this.#random, this.#it.machines)
     switch (fault) {
       case 'crash':
@@ -187,7 +190,7 @@ export class Faults {
     return this.#it.machines.map((other) => [other, machine])
   }
 
-  /** All ways between two parts of the nodes, in both directions. */
+  /** Splits the nodes into two groups and returns all links between them, in both directions. */
   #halves(): Way[] {
     const { machines } = this.#it
     const left = machines.filter(() => this.#random.below(2) === 0)
@@ -204,7 +207,7 @@ export class Faults {
     if (ways.length === 0) return null
     for (const [a, b] of ways) this.#it.cut(a, b)
     this.#ways = ways
-    // Some are so long that the others are given up for dead.
+    // Some partitions last long enough for gossip to declare the other side dead.
     const meanMs = this.#random.below(4) === 0 ? 8_000 : 2_000
     return this.#for(meanMs, () => {
       for (const [a, b] of ways) this.#it.join(a, b)
@@ -218,7 +221,7 @@ export class Faults {
     return this.#for(1_500, () => disk.resume())
   }
 
-  /** Only where every range goes on with a majority of what it has, and has all that it should. */
+  /** Wipes a disk, but only if every range is fully replicated and keeps a quorum without it. */
   #wipe(victim: Machine): number | null {
     if (victim.node === null || this.#it.counts['wiped disk'] !== undefined) return null
     const { up, machines } = this.#it
@@ -256,7 +259,7 @@ export class Faults {
     return 0
   }
 
-  /** A range takes over its right neighbour. */
+  /** Merges a range with its right neighbour. */
   #merge({ node }: Machine): number | null {
     const here = node?.ranges.store.ranges() ?? []
     const pairs = here.flatMap(({ leads, descriptor: left }) => {
@@ -268,7 +271,7 @@ export class Faults {
     return 0
   }
 
-  /** A replica goes to a node that has none: it is copied, then it takes the place of another one. */
+  /** Moves a replica to a node that has none: it is copied first, and then replaces another replica. */
   #move({ node, hostId }: Machine): number | null {
     const moves = (node?.ranges.store.ranges() ?? []).flatMap(
       ({ leads, joint, descriptor: { id, service, replicas } }) => {
@@ -283,12 +286,12 @@ export class Faults {
     const { id, service, replicas, comes, goes } = oneOf(this.#random, moves)
     const [to, from] = [oneOf(this.#random, comes), oneOf(this.#random, goes)]
     const { store } = node!.ranges
-    // All nodes match by the routes.
+    // Every node needs a `dist` replica for matching.
     const role = service === 'dist' ? 'learner' : 'none'
     const replace = (tries: number): void => {
       const changes = [{ store: to, role: 'voter' } as const, { store: from, role } as const]
       store.change(id, changes).catch(() => {
-        if (tries > 0) this.#it.world.clock.after(COPY_LOOK_MS, () => replace(tries - 1))
+        if (tries > 0) this.#it.world.clock.after(COPY_POLL_MS, () => replace(tries - 1))
       })
     }
     const isThere = replicas.some((replica) => replica.store === to)
@@ -302,8 +305,8 @@ function isBetween(trouble: Trouble, fromMs: number, untilMs: number): boolean {
   return trouble.fromMs <= untilMs && trouble.untilMs + AFTER_MS >= fromMs
 }
 
-/** After a fault its traces are to be seen for a while: links that open again, elections. */
+/** How long the effects of a fault last after it has ended, such as reconnecting links and elections. */
 const AFTER_MS = 6_000
-/** How often it is looked whether a replica has caught up, and for how many times. */
-const COPY_LOOK_MS = 100
+/** Interval of the checks whether a replica has caught up, and their maximum number. */
+const COPY_POLL_MS = 100
 const COPY_LOOKS = 50

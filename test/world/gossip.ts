@@ -19,7 +19,10 @@ import type { UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/in
 import { LagMeter } from '../../src/cluster/underlay/shell/lag-meter.ts'
 import type { SimulatedProcess, World } from '../sim/world.ts'
 
-/** What a host keeps on its disk of its cluster. Written at once: how it is synced is the real host's. */
+/**
+ * A node's persistent cluster state. The simulation writes it synchronously, so the real driver's syncing is not tested
+ * here.
+ */
 export type Kept = Persistent
 
 export interface GossipOptions {
@@ -33,15 +36,18 @@ export interface GossipOptions {
   keep: (kept: Kept) => void
   userData: () => boolean
   dissolve: () => Promise<void>
-  /** Another process uses the host's id. */
+  /** Called if another process uses this node's id. */
   fatal: (error: Error) => void
-  /** The host at that address; null: nobody listens there. */
+  /** Returns the node that listens at the address, or null. */
   hostAt: (address: Address) => SimGossip | null
-  /** Both ways are open. */
+  /** Whether the network is open in both directions. */
   reaches: (address: Address) => boolean
 }
 
-/** One host of the underlay in the simulated world: drives the core that ships, as `UnderlayHost` does on sockets. */
+/**
+ * One node's gossip layer in the simulation. It drives the production state machine, as the real driver does over
+ * sockets.
+ */
 export class SimGossip implements UnderlayPort {
   readonly #options: GossipOptions
   readonly #clock: Clock
@@ -106,7 +112,7 @@ export class SimGossip implements UnderlayPort {
   }
 
   onPayload(receiver: (from: HostId, payload: Uint8Array) => void): void {
-    assert(this.#receiver === null, 'There is one receiver of payloads')
+    assert(this.#receiver === null, 'Only one payload receiver may be registered')
     this.#receiver = receiver
   }
 
@@ -126,7 +132,7 @@ export class SimGossip implements UnderlayPort {
     this.#step({ type: 'founded' })
   }
 
-  /** Resolves when the others were told that this host pauses. */
+  /** Resolves when the other nodes have been notified that this one is stopping temporarily. */
   pause(): Promise<void> {
     return new Promise((resolve) => {
       this.#departed = resolve
@@ -199,7 +205,7 @@ export class SimGossip implements UnderlayPort {
     this.#step({ type: 'dissolved', done })
   }
 
-  /** Connects, sends, waits: a connection that does not come about is one that nobody answers. */
+  /** Simulates a TCP request and response. A failed connection is treated like a missing response. */
   #exchange({ exchange, to, bytes, answered, timeoutMs }: Exchange): void {
     const { world, hostAt, reaches, machine } = this.#options
     let over = false

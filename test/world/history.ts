@@ -1,42 +1,45 @@
 import type { BrokerWorld } from './world.ts'
 
-/** A promise of the broker is broken. */
+/** The broker has violated a guarantee. */
 export class Violation extends Error {
   override name = 'Violation'
 }
 
-/** The group whose members are looked at. */
+/** The shared subscription whose deliveries are checked. */
 export const GROUP = '$share/g/s/+'
 
-/** One message that somebody wanted to publish, and what became of it. Numbers rise with the order of sending. */
+/** One published message and its outcome. Messages are numbered in the order of sending. */
 export interface Publish {
   readonly number: number
   readonly tenant: string
-  /** Its client. */
+  /** The name of the publishing client. */
   readonly publisher: string
   readonly topic: string
   readonly qos: 0 | 1 | 2
   readonly retain: boolean
   readonly will: boolean
-  /** When it was first sent; of a will, its CONNECT. */
+  /** When the message was first sent. For a will, the time of its CONNECT. */
   readonly sentMs: number
-  /** Times that it was sent. */
+  /** How many times it was sent. */
   attempts: number
   /** Nodes to which it was sent, by name. */
   readonly nodes: Set<string>
-  /** `open`: not answered yet. `unknown`: it never will be. */
+  /** `open`: no response yet. `unknown`: no response will ever arrive. */
   outcome: 'open' | 'accepted' | 'refused' | 'unknown'
   answeredMs: number
-  /** When the broker first sent it to anybody. */
+  /** When the broker first sent it to a subscriber. */
   leftMs: number
-  /** The member of a group that has it for good: its PUBREC is committed. */
+  /** The group member that owns the message permanently, because its PUBREC is committed. */
   member: { readonly name: string; readonly persistent: boolean } | null
 }
 
-/** Two nodes that reach each other again are joined after that at the latest, where their network is no worse. */
+/** Two nodes reconnect within this time after the network between them has healed. */
 export const LINK_MS = 5_000
 
-/** Everything that was published in a run. Payloads are numbers in it, so that whoever receives one knows all of it. */
+/**
+ * The history of all publishes in a run. Each payload contains the message's number, so a receiver can look up its
+ * record.
+ */
 export class Ledger {
   readonly publishes: Publish[] = []
   readonly #it: BrokerWorld
@@ -45,12 +48,12 @@ export class Ledger {
     this.#it = it
   }
 
-  /** A message came after one that its publisher sent later, to another node. */
+  /** Counts a message that arrived after one that its publisher sent later through another node. */
   noteLate(): void {
     this.#it.count('late messages of publishers that moved')
   }
 
-  /** Whether any node was away, or out of another one's reach, since then, or so shortly before that links were missing. */
+  /** Whether any node has been down or unreachable since `ms`, or so shortly before that links had not reconnected. */
   apartSince(ms: number): boolean {
     return this.#it.apartUntilMs() + LINK_MS > ms
   }
@@ -74,20 +77,21 @@ export class Ledger {
     publish.answeredMs = this.nowMs
   }
 
-  /** The message of a payload, which must be one of this tenant on this topic (M8). */
+  /** Looks up the publish of a payload, and checks that it belongs to this tenant and topic (M8). */
   read(tenant: string, topic: string, payload: Buffer): Publish {
     const text = payload.toString('latin1')
     const number = Number.parseInt(text, 10)
     const publish = this.publishes[number]
-    if (publish === undefined) this.fail(`M1: a message that nobody sent: "${text.slice(0, 40)}"`)
+    if (publish === undefined) this.fail(`M1: received a message that was never published: "${text.slice(0, 40)}"`)
     if (publish.tenant !== tenant)
-      this.fail(`M8: ${tenant} gets message ${number} of ${publish.tenant}, topic ${topic}`)
-    if (publish.topic !== topic) this.fail(`M1: message ${number} of ${publish.topic} comes on ${topic}`)
-    if (text !== payloadOf(publish).toString('latin1')) this.fail(`M1: the payload of ${number} is damaged`)
+      this.fail(`M8: ${tenant} received message ${number} of ${publish.tenant}, topic ${topic}`)
+    if (publish.topic !== topic)
+      this.fail(`M1: message ${number} was published on ${publish.topic} but arrived on ${topic}`)
+    if (text !== payloadOf(publish).toString('latin1')) this.fail(`M1: the payload of message ${number} is corrupt`)
     return publish
   }
 
-  /** Ends the run, whoever catches what is thrown. */
+  /** Fails the run, even if the caller catches the exception. */
   fail(reason: string): never {
     const violation = new Violation(reason)
     this.#it.world.fail(violation)
@@ -95,7 +99,7 @@ export class Ledger {
   }
 }
 
-/** Its number, and bytes that depend on it: now and then many. */
+/** Builds a payload from the message number and padding derived from it. Some payloads are large. */
 export function payloadOf({ number, tenant }: Pick<Publish, 'number' | 'tenant'>): Buffer {
   const length = number % 17 === 0 ? 3_000 : number % 40
   return Buffer.from(`${number} ${tenant} ${'.'.repeat(length)}`)

@@ -1,6 +1,7 @@
 /**
- * One node on one simulated core, where reads, writes, connections and stored keys take time. The costs are a model, so this shows
- * who is served when; `npm run bench -- isolation` measures the same on a real core.
+ * Tenant isolation on one node with one simulated core, where reads, writes, connections and stored keys cost time. The
+ * costs are only a model, so this tests scheduling order. `npm run bench -- isolation` measures the same on a real
+ * core.
  */
 import { describe, expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
@@ -9,7 +10,10 @@ import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'
 import { BrokerWorld } from './world.ts'
 
-/** In ms, of the order that the bench finds. Opening, admitting and closing a connection are a step each. */
+/**
+ * Costs in ms, of the magnitude that the benchmark measures. Opening, admitting and closing a connection are one step
+ * each.
+ */
 const COST = { call: 0.02, writtenByte: 0.000_02, connectionStep: 0.15, storedKey: 0.01 }
 const SAMPLES = 1_000
 
@@ -71,7 +75,7 @@ class BusyNode extends BrokerWorld {
     }
   }
 
-  /** Subscribes to its own name. With QoS 1 it is a session that leaves: what is for it is stored. */
+  /** Subscribes a client to its own name. With QoS 1 it then goes offline, so that its messages are stored. */
   async subscriber(tenant: string, name: string, qos: 0 | 1): Promise<Client> {
     const client = new Client(this, tenant, name, qos * 600)
     client.send({ type: 'subscribe', packetId: 1, subscriptions: [subscriptionOf(name, { qos })], properties: {} })
@@ -80,7 +84,10 @@ class BusyNode extends BrokerWorld {
     return client
   }
 
-  /** A publisher and its subscriber. `heard` is told how many messages have arrived, or with QoS 1 were acknowledged. */
+  /**
+   * Sets up a publisher and its subscriber. `heard` receives the count of delivered messages or, with QoS 1, of
+   * acknowledged ones.
+   */
   async flow(tenant: string, topic: string, qos: 0 | 1, heard: (count: number) => void) {
     const subscriber = await this.subscriber(tenant, topic, qos)
     const publisher = new Client(this, tenant, `to-${topic}`)
@@ -99,7 +106,7 @@ class BusyNode extends BrokerWorld {
   }
 }
 
-/** Of a quiet tenant, in ms, from when each message was due. */
+/** Returns a quiet tenant's p99 latency in ms, measured from each message's scheduled time. */
 async function p99(qos: 0 | 1, limits: Limits = {}, noise?: Noise): Promise<number> {
   const node = new BusyNode({ seed: 5, nodes: 1 })
   const { world } = node
@@ -110,7 +117,7 @@ async function p99(qos: 0 | 1, limits: Limits = {}, noise?: Noise): Promise<numb
     for (const atMs of due.splice(0, count)) took.push(world.elapsedMs - atMs)
   })
   await noise?.(node)
-  // The first half is not counted: a tenant may use at once what it has saved up.
+  // The first half is warm-up, because a tenant may spend its burst allowance at the start.
   for (let i = 0; i < 2 * SAMPLES; i++) {
     const inMs = (i + world.random.float()) * 0.6
     due.push(world.elapsedMs + inMs)
@@ -128,7 +135,7 @@ function flood(qos: 0 | 1, publishers: number, inFlight: number): Noise {
   }
 }
 
-/** Clients that come again, whatever they are told. */
+/** Clients that reconnect constantly, even when they are rejected. */
 const storm: Noise = async (node) => {
   const connect = (clientId: string) => {
     const client = new Client(node, 'noisy', clientId)
@@ -145,7 +152,7 @@ describe.each<[string, 0 | 1, Limits, Noise]>([
   ['floods queues', 1, { inboundMessagesPerSecondMax: 5_000 }, flood(1, 50, 64)],
   ['storms with connects', 0, { connectsPerSecondMax: 100 }, storm],
 ])('a tenant that %s', (_, qos, limits, noise) => {
-  test("at its limit raises another one's p99 by less than a quarter", async () => {
+  test("at its limit raises another tenant's p99 by less than a quarter", async () => {
     expect(await p99(qos, limits, noise)).toBeLessThan(1.25 * (await p99(qos)))
   })
 
@@ -154,7 +161,7 @@ describe.each<[string, 0 | 1, Limits, Noise]>([
   })
 })
 
-test('nobody waits behind all that the publishers of a tenant without a limit keep in flight', async () => {
+test('a client does not wait behind all the messages that an unlimited tenant has in flight', async () => {
   const storingAllMs = 100 * 200 * COST.storedKey
   expect(await p99(1, {}, flood(1, 100, 200))).toBeLessThan(storingAllMs / 2)
 })

@@ -14,7 +14,7 @@ const TEST_MS_MAX = 400_000
 afterEach(() => vi.restoreAllMocks())
 
 test.each(seeds(1))(
-  'sessions have one owner and wills fire once where nodes are away for long, seed %i',
+  'sessions have one owner and wills fire once during long outages, seed %i',
   async (seed) => {
     const fences = vi.spyOn(NodeLeader.prototype, 'fenced')
     await run(seed, LONG)
@@ -60,14 +60,14 @@ async function isolateBusyClients(): Promise<void> {
 
 test('the connections of an isolated node are silent before their wills are published', isolateBusyClients)
 
-test('a node that acts after its lease is caught', async () => {
+test('a node that acts after its lease has expired is caught', async () => {
   vi.spyOn(NodeHolder.prototype, 'holds').mockReturnValue(true)
   vi.spyOn(NodeHolder.prototype, 'endsMs').mockReturnValue(Number.POSITIVE_INFINITY)
   vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
   await expect(isolateBusyClients()).rejects.toThrow(/M6: .* though /)
 })
 
-test('a leader that fences nodes whose leases run is caught: wills fire while their connections act', async () => {
+test('a leader that fences nodes with valid leases is caught: wills fire while their connections are active', async () => {
   const { toFence } = NodeLeader.prototype
   vi.spyOn(NodeLeader.prototype, 'toFence').mockImplementation(function (this: NodeLeader, nowMs) {
     return toFence.call(this, nowMs + 8_500)

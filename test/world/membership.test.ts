@@ -7,7 +7,7 @@ import type { BrokerWorld } from './world.ts'
 
 type Four = [Machine, Machine, Machine, Machine]
 
-/** Some round trips: a publish takes up to 60 ms where nothing happens, and one that meets an election 100 ms and more. */
+/** A few round trips. A publish takes up to 60 ms normally, and over 100 ms if it meets an election. */
 const NO_PAUSE_MS = 150
 const DEAD_MS = 20_000
 
@@ -22,32 +22,38 @@ async function expectNoPause(traffic: Traffic): Promise<void> {
   expect(got).toEqual(accepted)
 }
 
-test.each(seeds(3))('a node that stops hands over first: clients of the others feel nothing, seed %i', async (seed) => {
-  const it = await spreadCluster(seed)
-  const [from, to, stops] = [0, 1, 2].map((i) => it.machines[(seed + i) % 3]) as Four
-  const traffic = await Traffic.start(it, from, to)
-  await it.world.run(500)
-  expect(stops.node!.ranges.led('inbox')).toHaveLength(1)
-  await it.stop(stops)
-  await it.world.run(3_000)
-  expect(led(it)).toHaveLength(9)
-  await expectNoPause(traffic)
-})
+test.each(seeds(3))(
+  'a stopping node transfers leadership first, so clients of other nodes see no pause, seed %i',
+  async (seed) => {
+    const it = await spreadCluster(seed)
+    const [from, to, stops] = [0, 1, 2].map((i) => it.machines[(seed + i) % 3]) as Four
+    const traffic = await Traffic.start(it, from, to)
+    await it.world.run(500)
+    expect(stops.node!.ranges.led('inbox')).toHaveLength(1)
+    await it.stop(stops)
+    await it.world.run(3_000)
+    expect(led(it)).toHaveLength(9)
+    await expectNoPause(traffic)
+  },
+)
 
-test.each(seeds(2))('a node that comes later takes its share, and clients feel nothing, seed %i', async (seed) => {
-  const it = await spreadCluster(seed, 1)
-  const [from, to, , late] = it.machines as Four
-  const traffic = await Traffic.start(it, from, to)
-  it.start(late)
-  // Of 27 voters, and of 10 leaders with that of the cluster's own range.
-  await until(it, () => votes(it, late).length >= 6 && leads(late).length >= 2 && isAtRest(it))
-  await expectNoPause(traffic)
-  expect(late.node!.ready).toBe(true)
-  expect(new Set(votes(it, late).map(({ service }) => service))).toEqual(new Set(SERVICES))
-  expect(led(it).map((range) => votersOf(range).length)).toEqual(Array(9).fill(3))
-})
+test.each(seeds(2))(
+  'a joining node takes its share of the replicas, and clients see no pause, seed %i',
+  async (seed) => {
+    const it = await spreadCluster(seed, 1)
+    const [from, to, , late] = it.machines as Four
+    const traffic = await Traffic.start(it, from, to)
+    it.start(late)
+    // In total there are 27 voters and 10 leaders, including the leader of the meta range.
+    await until(it, () => votes(it, late).length >= 6 && leads(late).length >= 2 && isAtRest(it))
+    await expectNoPause(traffic)
+    expect(late.node!.ready).toBe(true)
+    expect(new Set(votes(it, late).map(({ service }) => service))).toEqual(new Set(SERVICES))
+    expect(led(it).map((range) => votersOf(range).length)).toEqual(Array(9).fill(3))
+  },
+)
 
-test.each(seeds(2))('a node that is lost for long is replaced, and no sooner, seed %i', async (seed) => {
+test.each(seeds(2))('a node is replaced after a long outage, and no sooner, seed %i', async (seed) => {
   const it = await spreadCluster(seed, 1)
   const [first, second, lost, late] = it.machines as Four
   it.start(late)
@@ -64,7 +70,7 @@ test.each(seeds(2))('a node that is lost for long is replaced, and no sooner, se
   await expectNoPause(traffic)
   expect(led(it).map(votersOf)).toEqual(Array(9).fill(['n1', 'n2', 'n4']))
 
-  // Before that, the ranges that both had would have been without a majority.
+  // Before the replacement, this crash would have cost the ranges on both nodes their quorum.
   it.crash(second)
   await it.world.run(5_000)
   const after = await Traffic.start(it, late, first)

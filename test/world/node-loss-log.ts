@@ -6,12 +6,12 @@ interface Span {
   untilMs: number
 }
 
-/** When nodes died, and when they held others for gone. */
+/** Records when nodes died, and when each node considered another one dead. */
 export class Partings {
   readonly #world: World
   readonly #deaths: { machine: Machine; atMs: number }[] = []
   readonly #absences: (Span & { by: Machine; host: string })[] = []
-  /** The hosts that each node holds for alive, in this life. */
+  /** The nodes that each running node currently considers alive. */
   readonly #alive = new Map<Machine, readonly string[]>()
 
   constructor(world: World) {
@@ -46,7 +46,7 @@ export class Partings {
     return this.#deaths.some((death) => death.machine === machine && death.atMs >= fromMs && death.atMs <= untilMs)
   }
 
-  /** Whether the one held the other for gone at any time of the span. */
+  /** Whether the first node considered the second one dead at any time in the span. */
   gaveUp(one: Machine, { hostId }: Machine, span: Span): boolean {
     return this.#absences.some(({ by, host, fromMs, untilMs }) => {
       return by === one && host === hostId && fromMs <= span.untilMs && untilMs >= span.fromMs

@@ -27,14 +27,14 @@ import type { BrokerWorld } from './world.ts'
 
 const SERVICES = ['mqtt', 'dist', 'inbox', 'retain'] as const
 const RPC_PORT = 7947
-/** As `store.hangMs` is by default. */
+/** The default of `store.hangMs`. */
 const HANG_MS = 5_000
-/** Of a stop, as in `assemble`: for others to take over what it leads; for what is under way on its links. */
+/** Shutdown timeouts, as in `assemble`: for transferring leadership, and for draining the links. */
 const LEADERS_MS_MAX = 3_000
 const LINKS_MS_MAX = 1_000
 const LINKS_LOOK_MS = 10
 
-/** One machine: what is left of it when its process ends. */
+/** One simulated machine, with the state that survives the end of its process. */
 export class Machine {
   readonly index: number
   readonly ip: string
@@ -42,10 +42,10 @@ export class Machine {
   readonly rpcAddress: string
   readonly process: SimulatedProcess
   readonly time: MachineClock
-  /** Of its data folder: another one after its disk was wiped. */
+  /** The id in its data directory, which changes when the disk is wiped. */
   hostId: HostId
   kept: Kept = { incarnation: 0, cluster: null, peers: [] }
-  /** Of its node: see `StoredIncarnations`. */
+  /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
   /** Null while its process is down. */
   node: Node | null = null
@@ -65,7 +65,7 @@ export class Machine {
     return `n${this.index + 1}`
   }
 
-  /** The name of its disk; a new one is empty, and has another host's id. */
+  /** The name of its disk. A replacement disk is empty and gets a new node id. */
   get disk(): string {
     return `disk-${this.#disks}`
   }
@@ -84,8 +84,8 @@ export class Machine {
 }
 
 /**
- * One life of a node's process: what `startNode` composes, on a simulated machine. Left out: HTTP, plugins from modules,
- * sockets.
+ * One incarnation of a node's process: the components that `startNode` assembles, on a simulated machine. HTTP, plugin
+ * modules and sockets are left out.
  */
 export class Node {
   readonly machine: Machine
@@ -95,7 +95,7 @@ export class Node {
   readonly ranges: RangeNode
   readonly services: Services
   readonly settings: SettingsSource
-  /** Nobody is limited until a test starts them. */
+  /** No quota is enforced until a test starts them. */
   readonly quotas: Quotas
   readonly mqtt: MqttServer
   readonly #overlay: Overlay
@@ -180,7 +180,7 @@ export class Node {
     return this.gossip.cluster !== null && this.services.health().ready
   }
 
-  /** What SIGTERM begins, in the order of `assemble`. */
+  /** Shuts down as on SIGTERM, in the same order as `assemble`. */
   async stop(): Promise<void> {
     const clock = this.machine.process.clock()
     await this.ranges.drain(LEADERS_MS_MAX)
@@ -199,14 +199,14 @@ export class Node {
     await this.gossip.pause()
   }
 
-  /** The process is gone: nothing of it runs again. */
+  /** Ends the process, so that none of its callbacks runs again. */
   end(): void {
     this.#endListening()
     this.ranges.store.abandon()
   }
 }
 
-/** What comes from outside finds the life for which it was meant, or nobody. */
+/** Delivers network events only while the process that they were meant for is alive. */
 function guarded(events: WireEvents, process: SimulatedProcess): WireEvents {
   return {
     packet: process.guard((bytes) => events.packet(bytes)),

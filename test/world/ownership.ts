@@ -1,21 +1,21 @@
 import type { Link } from './client-connection.ts'
 
-/** Connections that leave nothing behind are settled so long after the parts of the cluster have met, in ms. */
+/** Duplicate connections without a session or will must be resolved within this time after a partition heals, in ms. */
 export const MEET_MS = 5_000
 
 /**
- * Which connection acts for a client, as the packets of the broker show (M4). Where the inbox service knows both, as it
- * does persistent sessions and wills, the older one never acts after the CONNACK of the later one. Of others there may be
- * one in each part of a cluster that is cut, and one is left when the parts have met: which one, the nodes' clocks say.
+ * Checks from the broker's packets which connection is active for a client id (M4). If the inbox service tracks both
+ * connections (persistent sessions and wills), the older one must never act after the CONNACK of the newer one.
+ * Otherwise each side of a partition may have one, and after it heals the nodes' clocks decide which one remains.
  */
 export class Ownership {
-  /** The last one that is kept, by its CONNACK. */
+  /** The latest connection that the inbox service tracks, by the time of its CONNACK. */
   #kept: Link | null = null
-  /** Who acted last, of any kind. */
+  /** The connection that acted last, tracked or not. */
   #last: Link | null = null
   #lastMs = 0
 
-  /** The CONNACK of `link` leaves. */
+  /** Records that the broker sends the CONNACK of `link`. */
   owned(link: Link, nowMs: number): void {
     if (link.kept) this.#kept = link
     this.#last = link
@@ -23,8 +23,9 @@ export class Ownership {
   }
 
   /**
-   * A packet of `link` leaves. Gives the connection for which it should have ended; null: it may.
-   * @param metMs for how long all nodes have been there and reached each other
+   * Checks a packet that the broker sends on `link`. Returns the connection that should have replaced it, or null if
+   * the packet is allowed.
+   * @param metMs how long all nodes have been up and connected to each other
    */
   acts(link: Link, nowMs: number, metMs: number): Link | null {
     const [kept, last] = [this.#kept, this.#last]

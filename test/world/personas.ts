@@ -7,14 +7,14 @@ import type { Machine } from './node.ts'
 import { oneOf, type Plan } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
 
-/** What a client is there for. */
+/** The role of a simulated client. */
 interface Role {
   tenant: string
   id: string
   persistent: boolean
-  /** Keeps its session and these for ever. */
+  /** Subscriptions that the client keeps for the whole run, together with its session. */
   keeps: readonly [filter: string, qos: QoS][]
-  /** Comes and goes with these. */
+  /** Filters that the client subscribes to and unsubscribes from at random. */
   tries: readonly string[]
   publishes: readonly string[]
   hasWill: boolean
@@ -64,14 +64,14 @@ const ROLES: readonly Role[] = [
 ]
 
 const TOPICS = 4
-/** A CONNECT that is not answered by then is given up. */
+/** The client abandons a CONNECT that is not answered within this time. */
 const PATIENCE_MS = 4_000
 
 function role(tenant: string, id: string, fields: Partial<Role>): Role {
   return { tenant, id, persistent: false, keeps: [], tries: [], publishes: [], hasWill: false, ...fields }
 }
 
-/** One client, and what it does by the seed. */
+/** One client, whose actions the seed decides. */
 export class Person {
   readonly role: Role
   readonly device: Device
@@ -101,13 +101,13 @@ export class Person {
     this.#next()
   }
 
-  /** It settles: stays connected, keeps what it has, publishes nothing. */
+  /** Ends the client's activity: it stays connected, keeps its subscriptions and stops publishing. */
   settle(): void {
     this.#still = true
     this.device.current?.go()
   }
 
-  /** Has all that it keeps, and nothing under way. */
+  /** Whether the client has all its permanent subscriptions and no requests in flight. */
   get settled(): boolean {
     const { device, role } = this
     return device.connected && device.idle && role.keeps.every(([filter]) => device.filters.includes(filter))
@@ -115,7 +115,7 @@ export class Person {
 
   #next(): void {
     this.#it.world.clock.after(this.#random.float() * this.#actMs * 2, () => {
-      // It had gone on to another node, which did not take it.
+      // The client had moved to another node, which did not accept it.
       if (this.device.current?.deaf && this.#connecting === null) this.device.current.end('cut')
       if (!this.device.connected) this.#reconnect()
       else if (!this.#still) this.#act()
@@ -152,18 +152,18 @@ export class Person {
     if (tries.length === 0 || this.device.changing) return
     const filter = oneOf(this.#random, tries)
     if (this.device.filters.includes(filter)) this.device.unsubscribe(filter)
-    // Filters of one session do not overlap: how often a message comes then is the broker's choice.
+    // Avoid overlapping filters in one session, because the number of copies would then be up to the broker.
     else if (this.device.filters.length === 0) this.device.subscribe(filter, oneOf(this.#random, [0, 1, 2]))
   }
 
-  /** Subscribes to what it keeps and does not have. */
+  /** Subscribes to any permanent filters that are missing. */
   #catchUp(): void {
     if (!this.device.idle) return
     const missing = this.role.keeps.find(([filter]) => !this.device.filters.includes(filter))
     if (missing !== undefined) this.device.subscribe(...missing)
   }
 
-  /** To another node, or another connection to the same; sometimes to two at once. */
+  /** Reconnects to the same node or another one, sometimes with two connections at once. */
   #moveOn(): void {
     const old = this.device.current!
     if (this.#random.below(2) === 0) old.deaf = true

@@ -1,6 +1,6 @@
 import { type Random, seededRandom } from '../../src/base/clock.ts'
 
-/** What goes wrong while clients go on. */
+/** The faults that can be injected while clients are active. */
 export const FAULTS = [
   'crash',
   'power loss',
@@ -17,7 +17,7 @@ export const FAULTS = [
   'transfer',
   'split',
 ] as const
-/** What else becomes of ranges. Decided last, so that what a seed was known for stays as it was. */
+/** Further range operations. They are drawn last, so that adding them did not change what existing seeds do. */
 const MOVES = ['merge', 'move'] as const
 export type Fault = (typeof FAULTS)[number] | (typeof MOVES)[number]
 
@@ -25,22 +25,22 @@ export type Fault = (typeof FAULTS)[number] | (typeof MOVES)[number]
 export interface Plan {
   seed: number
   nodes: number
-  /** Of faults and of what clients do. */
+  /** How long faults are injected and clients are active. */
   durationMs: number
-  /** How much longer than usual pauses, cuts and outages last. */
+  /** Multiplier for the duration of pauses, partitions and outages. */
   patience: number
-  /** Mean time between two of a kind; absent = never. */
+  /** Mean time between faults of each kind. Kinds that are absent never occur. */
   meanMs: Partial<Record<Fault, number>>
   delayMsMax: number
-  /** Mean time between two acts of a client. */
+  /** Mean time between a client's actions. */
   actMs: number
-  /** Where the ranges of sessions are cut before it begins. */
+  /** The keys at which the inbox ranges are split before the run. */
   splits: readonly string[]
   /** Whether delivery scenarios run next to the workload. By default they do unless the caller chooses the faults. */
   probes: boolean
 }
 
-/** Nodes are away for longer than a node lease runs, more often than not. */
+/** A plan in which most outages last longer than a node lease. */
 export const LONG: Partial<Plan> = {
   durationMs: 45_000,
   patience: 5,
@@ -53,7 +53,7 @@ export const LONG: Partial<Plan> = {
   },
 }
 
-/** Mean times where a fault is in the plan at all, in ms of simulated time. */
+/** Mean time between faults of each kind, if the plan includes it, in ms of simulated time. */
 const MEANS: Record<Fault, number> = {
   crash: 5_000,
   'power loss': 7_000,
@@ -72,14 +72,14 @@ const MEANS: Record<Fault, number> = {
   merge: 3_000,
   move: 3_000,
 }
-/** Of faults that each plan has. */
+/** The probability that a plan includes a given kind of fault. */
 const SHARE = 0.4
 
 export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
   const random = seededRandom(seed * 7_919 + 31)
   const chance = (share: number) => random.float() < share
   const meanMs: Partial<Record<Fault, number>> = {}
-  // Some runs are undisturbed: what must never happen there is asked more strictly.
+  // Some runs have no faults, which allows stricter checks.
   const calm = chance(0.12)
   const decide = (fault: Fault) => {
     const mean = MEANS[fault] * (0.4 + 0.8 * random.float())

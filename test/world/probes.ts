@@ -5,7 +5,7 @@ import { oneOf } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
 
 const EVERY_MS = 1_000
-/** A node that was away for longer than its lease is fenced, and registers its routes again, within this time. */
+/** A node that was down for longer than its lease is fenced, and registers its routes again, within this time. */
 const RECOVERY_MS = 2 * LINK_MS
 
 /**

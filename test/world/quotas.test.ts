@@ -21,7 +21,7 @@ afterAll(() => {
   for (const { node } of machines) node!.quotas.stop()
 })
 
-/** One client after the other, most of them to the first node; returns the reason codes of their CONNACKs. */
+/** Connects clients one by one, most of them to the first node. Returns the reason codes of their CONNACKs. */
 async function storm(
   tenant: string,
   limits: Partial<TenantSettings>,
@@ -51,7 +51,7 @@ async function storm(
 
 const accepted = (codes: readonly number[]) => codes.filter((code) => code === 0).length
 
-test('connections count on all nodes together', async () => {
+test('the connection quota applies across all nodes', async () => {
   const { codes, lines } = await storm('crowd', { connectionsMax: 40 }, { clients: 80, everyMs: 20 })
   expect(accepted(codes)).toBeGreaterThanOrEqual(40)
   expect(accepted(codes)).toBeLessThanOrEqual(44)
@@ -59,7 +59,7 @@ test('connections count on all nodes together', async () => {
   for (const line of lines) line.cut()
 })
 
-test('so do stored sessions, whoever leads their range and whether or not their clients are there', async () => {
+test('the session quota applies across all range leaders, to online and offline sessions', async () => {
   const limits = { persistentSessionsMax: 40 }
   const { codes, lines } = await storm('stored', limits, { clients: 80, everyMs: 20, expirySeconds: 600 })
   expect(accepted(codes)).toBeGreaterThanOrEqual(36)
@@ -68,10 +68,10 @@ test('so do stored sessions, whoever leads their range and whether or not their 
   for (const line of lines) line.cut()
 })
 
-test('and CONNECTs a second', async () => {
+test('the CONNECT rate quota applies across all nodes', async () => {
   const { codes } = await storm('storm', { connectsPerSecondMax: 40 }, { clients: 500, everyMs: 4, endMs: 9_000 })
   expect(accepted(codes)).toBeGreaterThanOrEqual(9 * 36)
-  // Eight seconds' worth may wait at the end, and a quarter of one was saved up at the beginning.
+  // Allow for eight seconds of quota that may be queued at the end, and a burst of a quarter second at the start.
   expect(accepted(codes)).toBeLessThanOrEqual(10.25 * 44)
   expect(new Set(codes)).toEqual(new Set([0, 0x9f]))
 })

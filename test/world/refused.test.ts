@@ -6,7 +6,7 @@ import { BrokerWorld } from './world.ts'
 const PUBLISH = 0x30
 const KEPT = { sessionExpiryInterval: 3_600 }
 
-/** A client that waits for the answer to each packet, and keeps the payloads, of one character, that it is sent. */
+/** A client that waits for the response to each packet, and records the one-character payloads that it receives. */
 async function connect(it: BrokerWorld, machine: Machine, clientId: string, properties = {}) {
   const answers: Buffer[] = []
   const payloads: string[] = []
@@ -31,7 +31,7 @@ async function connect(it: BrokerWorld, machine: Machine, clientId: string, prop
 }
 
 test.each([1, 2, 3])(
-  'what a node refused while it was not heard is not stored when it is heard again, seed %i',
+  'a publish that an isolated node refused is not stored after the partition heals, seed %i',
   async (seed) => {
     const it = new BrokerWorld({ seed, nodes: 3 })
     const { world, machines } = it

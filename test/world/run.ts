@@ -9,20 +9,20 @@ import { Probes } from './probes.ts'
 import { TimeCheck } from './time-check.ts'
 import { BrokerWorld } from './world.ts'
 
-/** After everything is mended all clients have what they were promised within this, in ms of simulated time. */
+/** After all faults are repaired, every client must have received its messages within this time, in simulated ms. */
 const SETTLE_MS_MAX = 120_000
 const LOOK_MS = 250
-/** What is retained comes within this. */
+/** Retained messages arrive within this time. */
 const RETAINED_MS = 500
 
 export interface RunOptions extends Partial<Plan> {
   /** See {@link SETTLE_MS_MAX}. */
   settleMsMax?: number
-  /** What nodes and clients say, line by line. */
+  /** Receives each log line of the nodes and clients. */
   tell?: (line: string) => void
 }
 
-/** What happened in a run, by name; and its trace. */
+/** Event counts of a run, by name. */
 export type Counts = Record<string, number>
 
 export interface Outcome {
@@ -30,7 +30,7 @@ export interface Outcome {
   trace: string
 }
 
-/** One run from its seed: faults and clients, then calm. Throws at the first broken promise. */
+/** Runs one seed: clients under faults, then a period without faults. Throws at the first violated guarantee. */
 export async function run(seed: number, options: RunOptions = {}): Promise<Outcome> {
   const { tell, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const plan = planOf(seed, given)
@@ -71,7 +71,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   })
   checks.tooMuch()
   await within(it, settleMsMax, () => time.wrong())
-  await lookAtRetained(it, ledger, checks)
+  await checkRetained(it, ledger, checks)
   await within(it, settleMsMax, () => it.up.map(wrongWith).find((what) => what !== null) ?? null)
   for (const { outcome, qos } of ledger.publishes) it.count(`published ${qos} ${outcome}`)
   const received = devices.flatMap(({ sessions }) => sessions.map(({ seen }) => seen.size))
@@ -83,8 +83,8 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   return { counts, trace: it.trace }
 }
 
-/** At two nodes, as clients that were never there before. */
-async function lookAtRetained(it: BrokerWorld, ledger: Ledger, checks: Checks): Promise<void> {
+/** Checks the retained messages with new clients on two nodes. */
+async function checkRetained(it: BrokerWorld, ledger: Ledger, checks: Checks): Promise<void> {
   for (const tenant of ['a', 'b']) {
     for (const machine of [it.machines[0]!, it.machines.at(-1)!]) {
       const id = `late-${machine.name}`
@@ -95,7 +95,7 @@ async function lookAtRetained(it: BrokerWorld, ledger: Ledger, checks: Checks): 
       device.onConnected = () => device.subscribe('r/#', 1)
       device.connect(machine)
       await within(it, SETTLE_MS_MAX, () => (device.filters.length > 0 ? null : `${device.name} has no SUBACK`))
-      // Its range may be without a leader for a while yet.
+      // The range may still be without a leader for a while.
       await within(it, SETTLE_MS_MAX, () => checks.missingRetained(tenant, found))
       await it.world.run(RETAINED_MS)
       checks.retained(tenant, found)
@@ -104,7 +104,7 @@ async function lookAtRetained(it: BrokerWorld, ledger: Ledger, checks: Checks): 
   }
 }
 
-/** The first node alone, then the others, until every range has its replicas. */
+/** Starts the first node, then the others, and waits until every range has all its replicas. */
 async function found(it: BrokerWorld): Promise<void> {
   const [first, ...others] = it.machines
   it.start(first!)
@@ -115,7 +115,7 @@ async function found(it: BrokerWorld): Promise<void> {
     const full = ranges.every(({ descriptor, joint }) => {
       return !joint && descriptor.replicas.filter(({ role }) => role === 'voter').length >= 3
     })
-    return full && it.up.every(({ node }) => node!.ready) ? null : 'the cluster is not whole'
+    return full && it.up.every(({ node }) => node!.ready) ? null : 'the cluster is not fully formed'
   })
 }
 
@@ -126,7 +126,7 @@ async function split(it: BrokerWorld, key: string): Promise<void> {
   }
 }
 
-/** Waits until nothing is missing; looks now and then. */
+/** Polls until nothing is missing. */
 async function within(it: BrokerWorld, ms: number, missing: () => string | null): Promise<void> {
   const { world } = it
   const endMs = world.elapsedMs + ms
@@ -134,6 +134,6 @@ async function within(it: BrokerWorld, ms: number, missing: () => string | null)
     await world.run(LOOK_MS)
     const what = missing()
     if (what === null) return
-    if (world.elapsedMs > endMs) throw new Violation(`After ${ms} ms of calm: ${what}`)
+    if (world.elapsedMs > endMs) throw new Violation(`After ${ms} ms without faults: ${what}`)
   }
 }

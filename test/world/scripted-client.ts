@@ -4,26 +4,29 @@ import type { Machine } from './node.ts'
 import type { BrokerWorld } from './world.ts'
 
 export const TENANT = 'acme'
-/** Of a CONNECT whose session outlives it. */
+/** CONNECT options for a persistent session. */
 export const KEPT = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
 
 /** In place of a reason code: the connection was closed without a response. */
 export const CLOSED = 0x100
 
 export interface Answer {
-  /** Its reason code; of a SUBACK, the first. If the connection ended instead: that of the DISCONNECT, or {@link CLOSED}. */
+  /**
+   * The reason code, or the first one of a SUBACK. If the connection ended instead, the code of the DISCONNECT, or
+   * {@link CLOSED}.
+   */
   code: number
-  /** Of a CONNACK. */
+  /** The Session Present flag of a CONNACK. */
   present: boolean
   tookMs: number
 }
 
 /**
- * One connection that does what a test says, and acknowledges what comes. Its promises are settled while the
- * world runs.
+ * One connection that a test controls step by step. It acknowledges every delivery. Its promises settle only while the
+ * simulation runs.
  */
 export class Caller {
-  /** Payloads, as they came. */
+  /** The received payloads, in order. */
   readonly got: string[] = []
   /** The Message Expiry Interval of the last message that had one. */
   expirySeconds: number | null = null
@@ -31,7 +34,7 @@ export class Caller {
   closed = false
   readonly #version: 4 | 5
   readonly #it: BrokerWorld
-  /** Who waits for an answer, by packet id; 0 is the CONNECT. */
+  /** Callbacks that wait for a response, by packet id. 0 is the CONNECT. */
   readonly #waiting = new Map<number, (answer: Omit<Answer, 'tookMs'>) => void>()
   #lastId = 0
 
@@ -114,7 +117,7 @@ export class Caller {
   }
 }
 
-/** A connection that the broker has accepted, with these filters at QoS 1. */
+/** Returns an accepted connection that is subscribed to these filters at QoS 1. */
 export async function connected(
   it: BrokerWorld,
   machine: Machine,

@@ -1,13 +1,13 @@
 import type { Ledger, Publish } from './history.ts'
 
-/** A publish of this client that is not done: its packet id, and whether its PUBREC came. */
+/** An unfinished publish by this client, with its packet id and whether its PUBREC has arrived. */
 export interface Outgoing {
   id: number
   publish: Publish
   state: 'sent' | 'recorded'
 }
 
-/** What a client sees of one message that came. */
+/** One delivery as the client sees it. */
 export interface Incoming {
   id: number
   qos: number
@@ -19,28 +19,30 @@ export interface Incoming {
 interface Seen {
   id: number
   qos: number
-  /** The connection on which it came last. */
+  /** The connection on which the message last arrived. */
   link: number
   count: number
 }
 
 /**
- * What a client keeps of a session, as MQTT 4.1 has it, and what it has seen in it: here it shows whether messages come
- * once, in order, under their packet ids.
+ * The client's session state (MQTT section 4.1) and its delivery history. It checks that messages arrive once, in order
+ * and with the right packet ids.
  */
 export class SessionState {
   readonly outgoing: Outgoing[] = []
-  /** QoS 2 between PUBLISH and PUBREL, by packet id. */
+  /** QoS 2 messages between PUBLISH and PUBREL, by packet id. */
   readonly incoming = new Map<number, Publish>()
-  /** QoS 1 that came and was not acknowledged. */
+  /** QoS 1 messages that were received but not yet acknowledged. */
   readonly unacknowledged = new Map<number, Publish>()
   readonly #seen = new Map<number, Seen>()
   readonly #last = new Map<string, number>()
-  /** What was sent because it was retained: until it is acknowledged it comes again, whatever came since. */
+  /**
+   * Messages that were sent as retained. They may be redelivered until they are acknowledged, even after newer ones.
+   */
   readonly #sentRetained = new Set<Publish>()
-  /** By topic: what must come again, since something older has. */
+  /** By topic, a message that must be sent again because an older one was redelivered after it. */
   readonly #overdue = new Map<string, Publish>()
-  /** The last message that came as such, by topic. */
+  /** The last live (not retained) delivery, by topic. */
   readonly #live = new Map<string, Publish>()
   readonly #name: string
   readonly #ledger: Ledger
@@ -51,7 +53,7 @@ export class SessionState {
     this.#ledger = ledger
   }
 
-  /** Its messages so far, by number. */
+  /** The messages received so far, by number. */
   get seen(): ReadonlyMap<number, { count: number }> {
     return this.#seen
   }
@@ -69,37 +71,37 @@ export class SessionState {
     return this.#lastId
   }
 
-  /** A message that is retained leaves the broker, for the first time. */
+  /** Records that the broker sends a retained message for the first time. */
   retainedLeaves(publish: Publish): void {
     this.#sentRetained.add(publish)
   }
 
-  /** M5: what came again after a crash is not the last that the client hears of its topic, where the broker has newer. */
+  /** M5: returns a newer message that must still follow an older one that was redelivered after a crash. */
   get overdue(): Publish | undefined {
     return [...this.#overdue.values()].find(({ qos, outcome }) => qos > 0 && outcome === 'accepted')
   }
 
-  /** It takes back what it has subscribed to, and is owed nothing more. */
+  /** Called when the client unsubscribes, after which no more deliveries are required. */
   unsubscribed(): void {
     this.#overdue.clear()
   }
 
   /**
-   * A message came. `persistent`: the session outlives connections. `shared`: by a group, whose messages come and go
-   * between members. `sinceMs`: when it subscribed to it.
+   * Checks one delivery. `persistent`: the session outlives its connections. `shared`: the message came through a
+   * group, which may reassign messages between members. `sinceMs`: when the client subscribed.
    */
   received(message: Incoming, link: number, how: { persistent: boolean; shared: boolean; sinceMs: number }): void {
     const { persistent, shared, sinceMs } = how
     const { id, qos, publish, dup } = message
     if (qos > 0) this.#checkId(message)
     if (qos === 2) {
-      // A repetition within the exchange is no message.
+      // A retransmission within the QoS 2 exchange is not a new delivery.
       if (this.incoming.has(id)) return
       this.incoming.set(id, publish)
     }
-    // A group's message that was not acknowledged goes to others, and its id with it.
+    // An unacknowledged group message is reassigned to other members, which frees its packet id.
     if (qos === 1 && !shared) this.unacknowledged.set(id, publish)
-    // What is retained is there beside the messages that come.
+    // Retained deliveries are tracked separately from live ones.
     if ((this.#overdue.get(publish.topic)?.number ?? Number.POSITIVE_INFINITY) <= publish.number) {
       this.#overdue.delete(publish.topic)
     }
@@ -107,35 +109,36 @@ export class SessionState {
     this.#live.set(publish.topic, publish)
     const before = this.#seen.get(publish.number)
     if (before !== undefined && !shared) {
-      // What a session was sent at QoS 0 has left no mark in its queue.
-      const isAnew = before.qos === 0 && publish.attempts > 1
-      if (qos === 2 && !isAnew) this.#fail(`M2: message ${publish.number} comes twice at QoS 2`)
-      // Who publishes again makes a second message of it.
+      // A QoS 0 delivery leaves no deduplication mark in the session's queue.
+      const isRepublished = before.qos === 0 && publish.attempts > 1
+      if (qos === 2 && !isRepublished) this.#fail(`M2: message ${publish.number} arrived twice at QoS 2`)
+      // A publisher that resends at QoS 1 creates a second message.
       const once = publish.attempts === 1 && persistent && qos === 1
-      if (once && before.link === link) this.#fail(`M9: message ${publish.number} comes again on one connection`)
+      if (once && before.link === link)
+        this.#fail(`M9: message ${publish.number} was redelivered on the same connection`)
       if (once && (!dup || before.id !== id)) {
-        this.#fail(`M9: message ${publish.number} came as ${before.id} and again as ${id}, DUP ${dup}`)
+        this.#fail(`M9: message ${publish.number} arrived with packet id ${before.id} and again with ${id}, DUP ${dup}`)
       }
     }
-    // What was sent before there was a subscription comes as it was sent again.
+    // A message first sent before the subscription arrives at the position of its retransmission.
     const first = publish.attempts === 1 || publish.sentMs > sinceMs
     if (before === undefined && !shared && first) this.#checkOrder(publish, persistent, qos)
     this.#note(message, link)
   }
 
-  /** M5: what is retained and older than what came is not sent any more. */
+  /** M5: a retained message must not arrive after a newer live message on its topic. */
   #checkRetained({ publish, dup }: Incoming, link: number): void {
     const { number, topic, answeredMs } = publish
     const live = this.#live.get(topic)
     if (live === undefined || answeredMs > live.sentMs) return
-    // QoS 0 may never have been stored, and only the connection that it came on knows of it.
+    // A QoS 0 message may never have been stored, so only the connection that delivered it knows of it.
     if (live.qos === 0 && this.#seen.get(live.number)!.link !== link) return
-    // What was passed over looks, after a crash, like what was sent: it comes again, and what is newer behind it.
+    // After a crash, a skipped message looks like a sent one. It is redelivered, and the newer message must follow it.
     if (dup) {
       if (!this.#sentRetained.has(publish)) this.#overdue.set(topic, live)
       return
     }
-    this.#fail(`M5: message ${number}, retained on ${topic}, comes after ${live.number}, which is newer`)
+    this.#fail(`M5: message ${number}, retained on ${topic}, arrived after the newer message ${live.number}`)
   }
 
   #note({ id, qos, publish }: Incoming, link: number): void {
@@ -153,7 +156,7 @@ export class SessionState {
     if (qos === 1 && this.incoming.has(id)) this.#fail(`M9: message ${publish.number} changes its QoS`)
   }
 
-  /** `came`: the QoS at which it came. */
+  /** M3: checks the order of one publisher's messages. `came` is the QoS of the delivery. */
   #checkOrder(
     { publisher, topic, qos, number, will, sentMs, outcome }: Publish,
     persistent: boolean,
@@ -164,17 +167,22 @@ export class SessionState {
     const last = this.#last.get(stream)
     if (last !== undefined && last > number) {
       const moved = this.#moved(number, last)
-      // Who goes on elsewhere waits a second, and no more, for what it gave up unanswered, and not for the rest of what failed.
+      // After a publisher moves, its new node waits only briefly for its unacknowledged messages, and not for refused
+      // ones.
       if (moved && qos > 0 && (outcome === 'unknown' || outcome === 'refused')) return this.#ledger.noteLate()
-      // What waits for a cut link is overtaken by what comes another way; what was stored is not. QoS 0 follows a session.
+      // A message that waits for a broken link can be overtaken via another node, but a stored one cannot. QoS 0
+      // follows the session.
       const waits = persistent ? came === 0 : moved
       if (waits && this.#ledger.apartSince(sentMs)) return this.#ledger.noteLate()
-      this.#fail(`M3: message ${number} of ${publisher} on ${topic}, QoS ${qos}, comes after ${last}`)
+      this.#fail(`M3: message ${number} from ${publisher} on ${topic}, QoS ${qos}, arrived after ${last}`)
     }
     this.#last.set(stream, number)
   }
 
-  /** Its publisher may have sent it to another node than the later one: sent twice, either may have come by either node. */
+  /**
+   * Whether the two messages may have gone through different nodes. A message that was sent twice may have taken either
+   * node.
+   */
   #moved(number: number, last: number): boolean {
     const { publishes } = this.#ledger
     const [earlier, later] = [publishes[number]!, publishes[last]!]

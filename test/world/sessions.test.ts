@@ -15,7 +15,7 @@ describe.each([
   const PUBLISHERS = 12
   const EACH = 10
 
-  /** All publishers at once, each with all of its messages under way; gives by member what it got of each publisher. */
+  /** Publishes from all publishers concurrently. Returns what each member received from each publisher. */
   async function round(it: BrokerWorld, publishers: Caller[], members: Caller[]): Promise<string[][][]> {
     const sent = publishers.flatMap((publisher, p) =>
       Array.from({ length: EACH }, (_, n) => publisher.publish(`jobs/${n % 2}`, `${p} ${n}`)),
@@ -29,7 +29,7 @@ describe.each([
     })
   }
 
-  /** By publisher, the one member that has all of its messages, in order. */
+  /** Returns, for each publisher, the one member that received all its messages in order. */
   function ownersOf(got: string[][][]): number[] {
     const all = Array.from({ length: EACH }, (_, n) => String(n))
     return Array.from({ length: PUBLISHERS }, (_, p) => {
@@ -38,7 +38,7 @@ describe.each([
     })
   }
 
-  test('gives all of a publisher to one member, wherever it publishes; who leaves moves only its own', async () => {
+  test('sends all messages of a publisher to one member, from any node, and a leaving member moves only its own', async () => {
     const it = await spreadCluster(1)
     const members: Caller[] = []
     for (const [i, machine] of it.machines.entries()) {
@@ -65,10 +65,10 @@ describe.each([
 describe('a session expires by its interval', () => {
   const EXPIRY_MS = 8_000
   const BRIEF = { clean: false, properties: { sessionExpiryInterval: EXPIRY_MS / 1_000 } }
-  /** A node is held for gone when its lease has ended; a new leader waits as long, after its election. */
+  /** A node is fenced when its lease has expired. A new leader waits for a full lease after its election. */
   const GONE_MS = { min: 9_000, max: 13_000 }
 
-  /** One in each range, so that one is led where it is connected; each subscribes to its own name. */
+  /** Connects one session per range, so that one of them is on its range's leader. Each subscribes to its own name. */
   async function sessionsAt(it: BrokerWorld, machine: Machine): Promise<Caller[]> {
     const callers: Caller[] = []
     for (const id of THIRDS) callers.push(await connected(it, machine, { id, filters: [id], ...BRIEF }))
@@ -81,7 +81,7 @@ describe('a session expires by its interval', () => {
     expect(stored(it)).toBe(3)
   }
 
-  /** With its queue and its routes. */
+  /** Checks that the sessions are gone, together with their queues and routes. */
   async function expectGone(it: BrokerWorld, probe: Caller): Promise<void> {
     expect(stored(it)).toBe(0)
     expect(it.up.map(({ node }) => node!.services.parts.dist.stats().routes)).toEqual(it.up.map(() => 0))
@@ -96,7 +96,7 @@ describe('a session expires by its interval', () => {
 
   const stored = ({ up }: BrokerWorld) => up.reduce((sum, { node }) => sum + node!.services.stored().inbox.sessions, 0)
 
-  test('from when its node, which died, is held for gone', async () => {
+  test('from the time that its dead node is fenced', async () => {
     const it = await spreadCluster(2)
     const [other, , dies] = it.machines as Three
     const probe = await connected(it, other, { id: 'probe' })
@@ -108,7 +108,7 @@ describe('a session expires by its interval', () => {
     await expectGone(it, probe)
   })
 
-  test('from the end of its last connection, though it had one at another node, which died', async () => {
+  test('from the end of its last connection, although an earlier one was on a node that died', async () => {
     const it = await spreadCluster(3)
     const [before, after, other] = it.machines as Three
     const probe = await connected(it, other, { id: 'probe' })
@@ -124,7 +124,7 @@ describe('a session expires by its interval', () => {
     await expectGone(it, probe)
   })
 
-  test('in time, though the leader of its range stops meanwhile', async () => {
+  test('on time, although the leader of its range stops meanwhile', async () => {
     const it = await spreadCluster(4)
     const [stops, other] = it.machines as Three
     const probe = await connected(it, other, { id: 'probe' })
@@ -140,7 +140,7 @@ describe('a session expires by its interval', () => {
 })
 
 test.each([1, 2])(
-  'a node that stood still sends nothing to a client whose will was published, seed %i',
+  'a node that was paused sends nothing to a client whose will was published, seed %i',
   async (seed) => {
     const it = await spreadCluster(seed)
     const [other, , still] = it.machines as Three
@@ -149,7 +149,7 @@ test.each([1, 2])(
     const watcher = await connected(it, other, { id: 'watcher', filters: ['will'] })
     await it.world.resolve(watcher.publish('t', 'before'))
     await it.world.run(100)
-    // It is the first that the node finds when it goes on.
+    // This message is the first input that the node finds when it resumes.
     void watcher.publish('t', 'late')
     await it.world.run(0)
     still.process.pause()

@@ -12,7 +12,7 @@ import { BrokerWorld } from './world.ts'
 const acme = 'acme' as TenantId
 const other = 'other' as TenantId
 
-test('what is set at one node is in force at all others within a second', async () => {
+test('a setting changed on one node takes effect on all others within a second', async () => {
   const it = new BrokerWorld({ seed: 7, nodes: 3 })
   const { world } = it
   it.start(it.machines[0]!)
@@ -44,7 +44,7 @@ test('what is set at one node is in force at all others within a second', async 
   expect(inForce()).toEqual(Array(3).fill([0, 0]))
 })
 
-test('a range of sessions begins near where a rule says, once', async () => {
+test('an inbox range is split once, near the key that a rule names', async () => {
   const it = new BrokerWorld({ seed: 7, nodes: 1 })
   it.start(it.machines[0]!)
   await it.untilReady()
@@ -64,7 +64,7 @@ test('a range of sessions begins near where a rule says, once', async () => {
   expect(cuts).toHaveLength(1)
 })
 
-test('a will that a quota refuses is told once, and not tried for ever', async () => {
+test('a will that a quota rejects is reported once and not retried', async () => {
   const it = new BrokerWorld({ seed: 7, nodes: 1 })
   const [machine] = it.machines
   it.start(machine!)

@@ -3,7 +3,7 @@ import type { MqttOptions } from '../../src/mqtt/index.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import type { BrokerWorld } from './world.ts'
 
-/** As shipped, but for what the world does not have: sockets, and a process whose memory is its own. */
+/** The production defaults, except that the simulation has no sockets and no per-process memory limit. */
 export const MQTT_OPTIONS: MqttOptions = {
   listeners: [],
   packetBytesMax: 1 << 20,
@@ -22,7 +22,7 @@ export const MQTT_OPTIONS: MqttOptions = {
 
 export const SETTINGS: Partial<TenantSettings> = {}
 
-/** What a node says as an error must not be, whatever goes wrong around it. */
+/** Returns a logger that fails the run on any ERROR line. No injected fault may cause one. */
 export function watchLog(it: BrokerWorld, node: string): Logger {
   const say = (level: string) => (fields: object, message: string) => it.said(level, node, fields, message)
   return {

@@ -6,12 +6,12 @@ import { TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
 export const SERVICES = ['dist', 'inbox', 'retain'] as const
-/** A client id, filter or topic that begins with one of these lies in a range of its own. */
+/** Prefixes of client ids, filters and topics that each fall into a different range. */
 export const THIRDS = ['a', 'k', 't'] as const
 const CUTS = ['h', 'p']
 const LOOK_MS = 250
 
-/** What an operator sets and sees of the balancers, at that node. */
+/** Returns the node's admin interface to the balancers. */
 export function steeringOf({ ranges }: Node): Steering {
   return new Steering({
     ...{ meta: ranges.metaRanges, replication: ranges.replication, now: () => 0, state: () => ranges.meta.state },
@@ -19,7 +19,10 @@ export function steeringOf({ ranges }: Node): Steering {
   })
 }
 
-/** Three nodes with three ranges a service, of which each node leads one; `spare` more machines are not started. */
+/**
+ * Starts three nodes with three ranges per service, each node leading one. `spare` more machines are created but not
+ * started.
+ */
 export async function spreadCluster(seed: number, spare = 0): Promise<BrokerWorld> {
   const it = new BrokerWorld({ seed, nodes: 3 + spare })
   const [first, ...others] = it.machines.slice(0, 3)
@@ -33,7 +36,7 @@ export async function spreadCluster(seed: number, spare = 0): Promise<BrokerWorl
   for (const machine of others) it.start(machine)
   const leadsOneEach = ({ node }: Machine) => SERVICES.every((service) => node!.ranges.led(service).length === 1)
   await until(it, () => it.up.every(leadsOneEach) && led(it).every((range) => votersOf(range).length === 3))
-  // New leaders wait for the leases of those before them.
+  // New leaders wait until their predecessors' leases have expired.
   await it.world.run(3_000)
   it.hasUserData = true
   return it
@@ -43,7 +46,7 @@ export async function setRule(it: BrokerWorld, name: string, value: string): Pro
   await it.world.resolve(steeringOf(it.up[0]!.node!).set(name, value))
 }
 
-/** The ranges of users that have a leader. */
+/** Returns the ranges with user data that have a leader. */
 export function led({ up }: BrokerWorld): RangeDescriptor[] {
   return up.flatMap(({ node }) => SERVICES.flatMap((service) => node!.ranges.led(service)))
 }
@@ -52,7 +55,7 @@ export function votersOf({ replicas }: RangeDescriptor): string[] {
   return replicas.flatMap(({ store, role }) => (role === 'voter' ? [store] : [])).sort()
 }
 
-/** For a condition that is too dear to be asked at every event. */
+/** Polls a condition that is too expensive to check after every event. */
 export async function until({ world }: BrokerWorld, condition: () => boolean, msMax = 60_000): Promise<void> {
   const endMs = world.elapsedMs + msMax
   while (!condition()) {

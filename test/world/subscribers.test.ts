@@ -5,7 +5,7 @@ import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'
 import type { Line } from './fake-socket.ts'
 import { BrokerWorld } from './world.ts'
 
-/** SUBSCRIBERS=100000 is for machines that do not allow `bench -- cluster subscriptions` so many sockets. */
+/** Set SUBSCRIBERS=100000 on machines that cannot open enough sockets for `bench -- cluster subscriptions`. */
 const SUBSCRIBERS = Number(process.env.SUBSCRIBERS ?? 1_000)
 const AT_ONCE = 1_000
 

@@ -8,9 +8,9 @@ const EVERY_MS = 50
 export interface Report {
   /** Reason codes other than success. */
   refusals: number[]
-  /** The longest that any publish waited for its answer. */
+  /** The longest wait of any publish for its acknowledgement. */
   waitMsMax: number
-  /** By session: what was accepted for it, and what it got. */
+  /** By session: the messages that were accepted for it, and those that it received. */
   accepted: string[][]
   got: string[][]
 }
@@ -22,7 +22,10 @@ interface Stream {
   answers: Promise<Answer>[]
 }
 
-/** Steady QoS 1, retained, to a session in each range of a spread cluster: it needs all nine ranges. */
+/**
+ * Publishes steady retained QoS 1 traffic to one session in each range of a spread cluster, which exercises all nine
+ * ranges.
+ */
 export class Traffic {
   readonly #it: BrokerWorld
   readonly #streams: Stream[]
@@ -43,7 +46,7 @@ export class Traffic {
     return new Traffic(it, streams)
   }
 
-  /** Publishes no more, and waits for what is under way. */
+  /** Stops publishing and waits for the messages in flight. */
   async end(): Promise<Report> {
     const { world } = this.#it
     this.#stopTimer()

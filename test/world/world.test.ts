@@ -2,14 +2,14 @@ import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { run } from './run.ts'
 
-/** A run takes some seconds where others take the processor. */
+/** A run can take many seconds on a busy machine. */
 const TEST_MS_MAX = 180_000
 
 test.each(seeds(6))(
-  'brokers keep their promises, and all is well once nothing is broken, seed %i',
+  'the guarantees hold under faults, and the cluster recovers afterwards, seed %i',
   async (seed) => {
     const { counts } = await run(seed, { durationMs: 12_000 })
-    // A world in which nothing happens proves nothing.
+    // Guard against a run that passes because nothing happened.
     expect(counts['published 1 accepted'], 'QoS 1').toBeGreaterThan(10)
     expect(counts['published 2 accepted'], 'QoS 2').toBeGreaterThan(10)
     expect(counts.received).toBeGreaterThan(100)

@@ -12,26 +12,26 @@ export interface BrokerWorldOptions {
   nodes: number
 }
 
-/** Whole brokers in the one simulated world: machines, what joins them, and lines to clients. */
+/** A simulated cluster of complete brokers: machines, the network between them, and client connections. */
 export class BrokerWorld {
   readonly world: World
   readonly wires: Wires
   readonly machines: Machine[]
-  /** A cluster with users' data never dissolves. */
+  /** A cluster that has user data never dissolves to join another one. */
   hasUserData = false
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
-  /** What nodes log, and clients say and hear. */
+  /** Receives each node log line and each packet that clients send or receive. */
   onWord: (line: string) => void = () => {}
-  /** For how long all nodes have been there and reached each other, in ms. */
+  /** How long all nodes have been up and connected to each other, in ms. */
   metMs: () => number = () => Number.POSITIVE_INFINITY
-  /** Until when they were not. */
+  /** The last time at which that was not the case. */
   apartUntilMs: () => number = () => Number.NEGATIVE_INFINITY
-  /** Which nodes died, and which held others for gone. */
+  /** Records which nodes died, and which considered others dead. */
   readonly partings: Partings
-  /** What happened, by name. */
+  /** Event counts, by name. */
   readonly counts: Record<string, number> = {}
-  /** Of everything that crosses the world: the same seed gives the same one. */
+  /** A hash of all traffic. The same seed must give the same hash. */
   #trace = 0x811c9dc5
   #lines = new Set<Line>()
   readonly #cuts = new Set<string>()
@@ -54,24 +54,24 @@ export class BrokerWorld {
   start(machine: Machine): void {
     if (machine.node !== null) return
     const seeds = this.machines.filter((other) => other !== machine).map(({ gossipAddress }) => gossipAddress)
-    // The first one founds, once.
+    // Only the first node bootstraps the cluster, and only on its original disk.
     const founds = machine.index === 0 && machine.disk === 'disk-1'
     machine.node = new Node(this, machine, founds ? [] : seeds)
   }
 
-  /** The process ends as by SIGTERM; the world runs until it has. */
+  /** Stops the process as with SIGTERM, and runs the simulation until it has exited. */
   async stop(machine: Machine): Promise<void> {
     await this.world.resolve(machine.node!.stop())
     this.kill(machine)
   }
 
-  /** The process ends as by SIGKILL: its machine resets all of its connections. */
+  /** Ends the process as with SIGKILL. Its machine resets all of its connections. */
   kill(machine: Machine): void {
     this.wires.reset(machine.rpcAddress)
     this.crash(machine)
   }
 
-  /** The process ends, and of some of its connections nobody hears that; `powerLoss`: and what was not synced is lost. */
+  /** Ends the process without resetting all of its connections. With `powerLoss`, unsynced writes are lost too. */
   crash(machine: Machine, { powerLoss = false } = {}): void {
     const { node } = machine
     if (node === null) return
@@ -83,7 +83,7 @@ export class BrokerWorld {
     for (const line of this.#lines) if (line.machine === machine) line.broke()
   }
 
-  /** Nothing that `from` sends arrives at `to`. */
+  /** Drops all traffic from `from` to `to`. */
   cut(from: Machine, to: Machine): void {
     this.#cuts.add(`${from.ip}>${to.ip}`)
     this.world.network.cut(from.gossipAddress, to.gossipAddress)
@@ -96,7 +96,7 @@ export class BrokerWorld {
     this.wires.restore(from.rpcAddress, to.rpcAddress)
   }
 
-  /** Nothing gets to it, or from it. */
+  /** Drops all traffic between the machine and the other nodes. */
   isolate(machine: Machine): void {
     for (const other of this.machines.filter((each) => each !== machine)) {
       this.cut(machine, other)
@@ -112,7 +112,7 @@ export class BrokerWorld {
     return this.#cuts.has(`${from.ip}>${to.ip}`)
   }
 
-  /** A client connects; null: nobody listens there. */
+  /** Opens a client connection. Returns null if the node is not listening. */
   dial(machine: Machine, events: LineEvents): Line | null {
     const { node, process } = machine
     if (node === null) return null
@@ -139,7 +139,7 @@ export class BrokerWorld {
     this.#trace = hash
   }
 
-  /** Until every node that is up serves. */
+  /** Runs until every node that is up is ready. */
   async untilReady(msMax = 30_000): Promise<void> {
     await this.world.runUntil(() => this.up.every(({ node }) => node!.ready), msMax)
   }
@@ -150,7 +150,7 @@ export class BrokerWorld {
     return this.machines.find(({ gossipAddress }) => gossipAddress === address)?.node ?? null
   }
 
-  /** Whether both ways are open. */
+  /** Whether the network is open in both directions. */
   reach(a: Address, b: Address): boolean {
     const [one, other] = [a, b].map((address) => this.machines.find((each) => each.gossipAddress === address))
     return one !== undefined && other !== undefined && !this.isCut(one, other) && !this.isCut(other, one)
@@ -167,6 +167,6 @@ export class BrokerWorld {
   }
 
   nodeFailed(node: Node, error: Error): void {
-    this.world.fail(new Error(`${node.machine.name} ends itself: ${error.message}`, { cause: error }))
+    this.world.fail(new Error(`${node.machine.name} stopped on a fatal error: ${error.message}`, { cause: error }))
   }
 }

@@ -11,7 +11,7 @@ const entry = (sequence: number, of = message('x'), fields: Partial<FeedEntry> =
   ...{ standing: false, subscriptionIds: [], ...fields },
 })
 
-test('letters are read back', () => {
+test('watch requests round-trip', () => {
   const letters: Letter[] = [
     { type: 'watch', name: NAME, connection: '' },
     { type: 'watch', name: NAME, connection: 'n1/7' },
@@ -30,7 +30,7 @@ test('letters are read back', () => {
   expect(writer.length).toBe(0)
 })
 
-test('news are read back; a payload that several share is there once', () => {
+test('updates round-trip, and a shared payload is encoded once', () => {
   const big = message('y'.repeat(1_000))
   const writer = new NewsWriter()
   writer.watch('watching', NAME, 'n1/7')
@@ -73,11 +73,11 @@ test('news are read back; a payload that several share is there once', () => {
   ])
 })
 
-test('nothing to say is a chunk as well', () => {
+test('an empty chunk is valid', () => {
   expect(readNews(new NewsWriter().finish())).toEqual([])
 })
 
-test('damaged bytes throw, and nothing worse', () => {
+test('corrupt bytes only cause an exception', () => {
   const writer = new NewsWriter()
   writer.grown(NAME, entry(1), 12)
   writer.assigned(NAME, 'm', 'c', entry(2))

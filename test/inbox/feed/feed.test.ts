@@ -12,7 +12,7 @@ import { SimLinks } from './links.ts'
 
 const OPTIONS: FeedOptions = { credit: 100, bytesMax: 1_000_000 }
 
-/** A node without a replica, and another one that leads all ranges. */
+/** Two nodes: the front node has no replica, and the other one leads all ranges. */
 class Apart {
   readonly links = new SimLinks({
     defer: (callback) => void setImmediate(callback),
@@ -20,11 +20,11 @@ class Apart {
     delayMs: () => 0,
   })
   readonly store = new World(undefined, undefined, this.links.node('n1').peers)
-  /** Queries of the front, by type. */
+  /** The types of the front node's queries. */
   readonly asked: string[] = []
   readonly front: Inbox
   observer!: InboxObserver
-  /** No query of the front is answered; how long it waited for the last one. */
+  /** While true, all queries of the front node fail. The next field is the deadline of the last one. */
   failing = false
   patienceMs = 0
   #connections = 0
@@ -40,7 +40,7 @@ class Apart {
       query: (key, query, options) => {
         this.asked.push(query.type)
         this.patienceMs = options?.deadlineMs ?? 10_000
-        if (this.failing) return Promise.reject(new BrokerError('TIMEOUT', 'Nobody answers'))
+        if (this.failing) return Promise.reject(new BrokerError('TIMEOUT', 'No response'))
         return ranges.query(key, query, options)
       },
     }
@@ -81,7 +81,7 @@ class Apart {
     await this.settle()
   }
 
-  /** The connection has closed. */
+  /** Detaches the session, as when its connection has closed. */
   giveUp(owner: Owner): Promise<void> {
     return this.front.detach({ owner, expirySeconds: null, discardWill: true, sentUpTo: 0 })
   }
@@ -91,7 +91,7 @@ class Apart {
     await this.store.settle()
   }
 
-  /** Nodes look for each other again. */
+  /** Advances time, so that the nodes reconnect. */
   async pass(ms: number): Promise<void> {
     for (let passed = 0; passed < ms; passed += 100) {
       this.store.clock.advance(100)
@@ -99,7 +99,7 @@ class Apart {
     }
   }
 
-  /** Letters as another node might send them. */
+  /** Sends raw watch requests, as another node might. */
   send(from: string, to: string, bytes: Uint8Array): void {
     this.links.node(from).send(to as never, WATCH, bytes)
   }
@@ -117,21 +117,21 @@ beforeEach(() => {
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => String(from + i))
 
-test('what comes is pushed from where the range is led, and nothing is read', async () => {
+test('new entries are pushed by the range leader, without any reads', async () => {
   const { owner, client } = await apart.session('c')
   expect(apart.watches()).toBe(1)
   client.auto = true
   await apart.insertAll(owner, numbers(50))
   expect(client.seen).toEqual(numbers(50))
   expect(apart.asked).not.toContain('entries')
-  // Those of one turn come together.
+  // Entries from one event loop turn arrive together.
   expect(client.calls.length).toBeLessThan(25)
   client.feed.close()
   await apart.settle()
   expect(apart.watches()).toBe(0)
 })
 
-test('what was there before the feed is read, what comes meanwhile is neither lost nor doubled', async () => {
+test('the backlog is read, and concurrent inserts are neither lost nor duplicated', async () => {
   const owner = await apart.attach('c')
   await apart.insertAll(owner, numbers(30))
   const client = new Client()
@@ -145,7 +145,7 @@ test('what was there before the feed is read, what comes meanwhile is neither lo
   expect(client.seen).toEqual(numbers(60))
 })
 
-test('one payload for many sessions goes to their node once', async () => {
+test('a payload for many sessions is sent to their node once', async () => {
   const sessions = []
   for (let i = 0; i < 20; i++) sessions.push(await apart.session(`s${i}`))
   const links = apart.links.node('n1')
@@ -159,7 +159,7 @@ test('one payload for many sessions goes to their node once', async () => {
   expect(links.written - before).toBeLessThan(15_000)
 })
 
-test('a slow session has a window of pushes; the rest is read when there is credit', async () => {
+test('a slow session is pushed one window of entries, and reads the rest when it has credit', async () => {
   const { owner, client } = await apart.session('c', { credit: 10 })
   await apart.insertAll(owner, numbers(2_000))
   expect(client.seen).toEqual(numbers(10))
@@ -168,7 +168,7 @@ test('a slow session has a window of pushes; the rest is read when there is cred
   for (const { sequence } of [...client.got]) client.feed.acknowledge(sequence)
   await apart.pass(3_000)
   expect(client.seen).toEqual(numbers(2_000))
-  // Pushed again as soon as it keeps up.
+  // Pushing resumes once the session has caught up.
   const pushed = apart.store.inbox.stats().pushed
   const reads = apart.asked.length
   await apart.insertAll(owner, numbers(20, 2_000))
@@ -177,7 +177,7 @@ test('a slow session has a window of pushes; the rest is read when there is cred
   expect(apart.asked.length).toBe(reads)
 })
 
-test('a link that breaks costs nothing: what came meanwhile is asked for', async () => {
+test('a broken link loses nothing: missed entries are read afterwards', async () => {
   const { owner, client } = await apart.session('c')
   await apart.insertAll(owner, numbers(3))
   apart.links.cut()
@@ -192,7 +192,7 @@ test('a link that breaks costs nothing: what came meanwhile is asked for', async
   expect(apart.store.inbox.stats().pushed - pushed).toBe(3)
 })
 
-test('who leads no more says so; who leads next is found', async () => {
+test('a former leader reports the loss, and the feed finds the new leader', async () => {
   const { owner, client } = await apart.session('c')
   apart.store.leads = false
   await apart.pass(2_000)
@@ -204,7 +204,7 @@ test('who leads no more says so; who leads next is found', async () => {
   expect(client.seen).toEqual(numbers(3))
 })
 
-test('who has nothing to say says so each second: silence would mean that it is gone', async () => {
+test('an idle stream sends a heartbeat every second', async () => {
   await apart.session('c')
   const links = apart.links.node('n1')
   await apart.pass(1_000)
@@ -214,7 +214,7 @@ test('who has nothing to say says so each second: silence would mean that it is 
   expect(links.sinks.length).toBe(1)
 })
 
-test('a node that takes nothing more is told afterwards what it has to ask for', async () => {
+test('a node whose stream stalled is notified afterwards of the feeds that must read again', async () => {
   const { owner, client } = await apart.session('c')
   const [sink] = apart.links.node('n1').sinks
   sink!.stall()
@@ -226,7 +226,7 @@ test('a node that takes nothing more is told afterwards what it has to ask for',
   expect(client.seen).toEqual(numbers(10))
 })
 
-test('the session ends for a feed elsewhere as for one here', async () => {
+test('a remote feed learns of the end of its session like a local one', async () => {
   const taken = await apart.session('c')
   const taking = apart.store.attach('c')
   await apart.settle()
@@ -240,7 +240,7 @@ test('the session ends for a feed elsewhere as for one here', async () => {
   expect(apart.watches()).toBe(0)
 })
 
-test('as soon as a replica is here, it tells; when it goes, the other node does again', async () => {
+test('a feed switches to a local replica when one opens, and back to the leader when it closes', async () => {
   const { owner, client } = await apart.session('c')
   const range = apart.store.ranges.locate(new Uint8Array(1))
   const reader = { get: () => undefined, cursor: () => ({ next: () => false, close: () => {} }) as never }
@@ -254,7 +254,7 @@ test('as soon as a replica is here, it tells; when it goes, the other node does 
   expect(client.seen).toEqual(['x'])
 })
 
-test('members of a group on two nodes share its queue; who is cut off gets what it is owed', async () => {
+test('group members on two nodes share its queue, and one that was cut off receives its assigned entries', async () => {
   const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'f', ordered: false }
   const options = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
   const here = await apart.store.owner('here')
@@ -278,7 +278,7 @@ test('members of a group on two nodes share its queue; who is cut off gets what 
   expect(far.seen.length).toBe(10)
 })
 
-test('QoS 0 goes past the log to the node of the session, or of a member of the group', async () => {
+test('QoS 0 bypasses the log and goes to the node of the session or of a group member', async () => {
   const { owner, client } = await apart.session('c')
   expect(await apart.store.insert('a', [owner], 0)).toEqual(['ok'])
   expect(await apart.store.insert('b', [owner], 0)).toEqual(['ok'])
@@ -304,7 +304,7 @@ test('QoS 0 goes past the log to the node of the session, or of a member of the 
   expect(member.seen).toEqual(['m'])
 })
 
-test('QoS 0 follows a session that has moved, and what finds it nowhere is counted', async () => {
+test('QoS 0 follows a session that has moved, and an undeliverable message is counted', async () => {
   const { owner, client } = await apart.session('c')
   await apart.store.insert('a', [owner], 0)
   await apart.settle()
@@ -338,7 +338,7 @@ test('QoS 0 follows a session that has moved, and what finds it nowhere is count
   expect(told).toEqual(['d offline 1'])
 })
 
-test('QoS 0 that cannot go now never goes, and is counted', async () => {
+test('QoS 0 that cannot be sent immediately is dropped and counted', async () => {
   const { owner, client } = await apart.session('c')
   apart.store.start()
   await apart.store.insert('a', [owner], 0)
@@ -349,7 +349,7 @@ test('QoS 0 that cannot go now never goes, and is counted', async () => {
   await apart.settle()
   expect(client.seen).toEqual(['a', 'c'])
   expect(apart.store.drops).toEqual(['c offline 1'])
-  // Nor does it wait for long for who knows where the session is.
+  // It does not wait long for the lookup either.
   apart.failing = true
   const home = await apart.store.owner('h')
   const target = {
@@ -368,7 +368,7 @@ test('QoS 0 that cannot go now never goes, and is counted', async () => {
   expect(apart.patienceMs).toBeLessThanOrEqual(1_000)
 })
 
-test('what makes no sense on the wire is counted, and costs nobody anything', async () => {
+test('malformed messages are counted and otherwise ignored', async () => {
   const { owner, client } = await apart.session('c')
   apart.send('n2', 'n1', Buffer.from([9, 9, 9]))
   apart.send('n2', 'n1', Buffer.from([1, 1, 3, 1, 65, 1, 0, 0, 0, 0]))
@@ -380,7 +380,7 @@ test('what makes no sense on the wire is counted, and costs nobody anything', as
   expect(client.seen).toEqual(['x'])
 })
 
-test('a will waits for nobody', async () => {
+test('a will is published without waiting for a remote feed', async () => {
   apart.store.start()
   const owner = await apart.store.owner('w', { will: will('gone') })
   await apart.store.detach(owner)
@@ -391,7 +391,7 @@ test('a will waits for nobody', async () => {
 test.each([
   ['pushed', 0],
   ['only counted', 600],
-])('entries of an ended session that were %s, and come late, hide nothing of the next one', async (_, before) => {
+])('late entries of an ended session that were %s do not hide entries of the next session', async (_, before) => {
   const old = await apart.session('c')
   await apart.insertAll(old.owner, numbers(before))
   const arrive = apart.links.hold()
@@ -405,7 +405,7 @@ test.each([
   expect(client.seen).toEqual(numbers(3))
 })
 
-test('a page that has to come from the disk holds no insert up', async () => {
+test('reading a page from disk does not delay inserts', async () => {
   const owner = await apart.attach('c')
   await apart.insertAll(owner, numbers(3))
   let arrive = () => {}
@@ -419,15 +419,18 @@ test('a page that has to come from the disk holds no insert up', async () => {
   expect(client.seen).toEqual(numbers(4))
 })
 
-test.each([false, true])('late news of a connection do not end the one after it (clean start: %s)', async (clean) => {
-  const old = await apart.session('c')
-  const arrive = apart.links.hold()
-  old.client.feed.close()
-  await apart.attach('c')
-  const owner = await apart.attach('c', clean)
-  const client = await apart.open(owner)
-  arrive()
-  await apart.settle()
-  await apart.insertAll(owner, numbers(3))
-  expect([client.lostBy, client.seen]).toEqual([null, numbers(3)])
-})
+test.each([false, true])(
+  'a late update about one connection does not close its successor (clean start: %s)',
+  async (clean) => {
+    const old = await apart.session('c')
+    const arrive = apart.links.hold()
+    old.client.feed.close()
+    await apart.attach('c')
+    const owner = await apart.attach('c', clean)
+    const client = await apart.open(owner)
+    arrive()
+    await apart.settle()
+    await apart.insertAll(owner, numbers(3))
+    expect([client.lostBy, client.seen]).toEqual([null, numbers(3)])
+  },
+)

@@ -17,7 +17,7 @@ import type {
 export interface Times {
   defer: (callback: () => void) => void
   after: (ms: number, callback: () => void) => void
-  /** How long a frame takes, in ms. */
+  /** Returns the latency of a frame in ms. */
   delayMs: () => number
 }
 
@@ -27,12 +27,12 @@ interface Open {
   ended: boolean
 }
 
-/** Links between nodes of a test: in order for each pair, until they break, when what is under way is lost. */
+/** Simulated links between nodes. Frames are ordered for each pair, and those in flight are lost when a link breaks. */
 export class SimLinks {
   readonly #times: Times
   readonly #nodes = new Map<string, SimPeers>()
   readonly #opens = new Set<Open>()
-  /** What is under way, by direction. */
+  /** Frames in flight, by direction. */
   readonly #queues = new Map<string, (() => void)[]>()
   #held: (() => void)[] | null = null
 
@@ -46,14 +46,14 @@ export class SimLinks {
     return peers
   }
 
-  /** All links break: streams end at both sides. */
+  /** Breaks all links, which ends their streams on both sides. */
   cut(): void {
     this.#queues.clear()
     for (const open of [...this.#opens]) this.#end(open)
     for (const peers of this.#nodes.values()) for (const other of this.#nodes.keys()) peers.broke(other)
   }
 
-  /** Nothing that is sent from now on arrives, until what this returns is called. */
+  /** Holds back all frames sent from now on, until the returned function is called. */
   hold(): () => void {
     const held: (() => void)[] = (this.#held = [])
     return () => {
@@ -67,7 +67,7 @@ export class SimLinks {
     const queue = this.#queues.get(`${from}>${to}`) ?? []
     this.#queues.set(`${from}>${to}`, queue)
     queue.push(work)
-    // Each takes the first one: order holds, whatever the delays.
+    // Each timer delivers the oldest frame, so the order is kept for any delays.
     this.#times.after(this.#times.delayMs(), () => {
       if (this.#queues.get(`${from}>${to}`) === queue) queue.shift()?.()
     })
@@ -131,7 +131,7 @@ class SimSink implements StreamSink<unknown> {
     return ready
   }
 
-  /** Takes all credit away: nothing fits any more, until some is granted. */
+  /** Removes all credit, so that the stream stalls until more is granted. */
   stall(): void {
     this.#credit = 0
   }
@@ -163,15 +163,15 @@ class SimSink implements StreamSink<unknown> {
   }
 }
 
-/** One node's side: what feeds need of it. */
+/** One node's end of the links, with the part of `Peers` that feeds use. */
 export class SimPeers {
   readonly node: HostId
   readonly streams = new Map<number, StreamHandler<unknown, unknown>>()
-  /** Of streams that others opened here, in order. */
+  /** The streams that other nodes opened here, in order. */
   readonly sinks: SimSink[] = []
-  /** Its links are between two attempts. */
+  /** While true, this node's links are waiting to reconnect. */
   down = false
-  /** Bytes of their chunks. */
+  /** Total bytes written to those streams. */
   written = 0
   readonly #messages = new Map<number, MessageHandler<unknown>>()
   readonly #links: SimLinks
