@@ -12,12 +12,12 @@ type Options = Partial<ChaosOptions<ToyCommand, ToyResponse, ToyQuery, string | 
 interface Issued {
   key: string
   word: string
-  /** Position that the answer gave; null = an error came, the word may be there or not. */
+  /** The position in the response. Null after an error, when the word may or may not have been appended. */
   position: number | null
   done: number
 }
 
-/** Appends from many turns under chaos; then checks what every key holds against what was asked and answered. */
+/** Appends words under random faults, then checks every key's contents against the requests and responses. */
 async function run(seed: number, options: Options = {}, count = 400): Promise<{ chaos: Chaos; errors: number }> {
   const observer = new ToyObserver()
   const chaos: Chaos = chaosWorld<ToyCommand, ToyResponse, ToyQuery, string | null, ToyEffect>({
@@ -66,7 +66,7 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
   chaos.calm()
   await world.runUntil(() => open === 0, 120_000)
   await world.resolve(Promise.all(reads), 120_000)
-  // A command that was given up may still be on its way.
+  // A command that timed out may still be in flight.
   await world.run(5_000)
   expect(doubled).toBe(0)
   expect(chaos.health()).toEqual([])
@@ -88,18 +88,18 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
 describe('commands under chaos', () => {
   afterEach(() => vi.restoreAllMocks())
 
-  test.each([...seeds(25), 261])('each is applied once, in order, and answered truly, seed %i', async (seed) => {
+  test.each([...seeds(25), 261])('each is applied once, in order, and gets the correct response, seed %i', async (seed) => {
     const { chaos, errors } = await run(seed)
     expect(errors).toBe(0)
     expect(chaos.store!.ranges().length).toBeGreaterThan(2)
     expect(chaos.crashes + chaos.splits).toBeGreaterThan(0)
   })
 
-  test.each([...seeds(10), 64])('a call given up does not stop or double the others, seed %i', async (seed) => {
+  test.each([...seeds(10), 64])('a call that times out neither blocks nor duplicates other calls, seed %i', async (seed) => {
     await run(seed, { deadlineMs: 400 })
   })
 
-  test('the chaos is one: everything happens', async () => {
+  test('every kind of fault occurs', async () => {
     const { chaos } = await run(3, {}, 800)
     expect(chaos.crashes).toBeGreaterThan(0)
     expect(chaos.splits).toBeGreaterThan(2)
@@ -126,7 +126,7 @@ describe('commands under chaos', () => {
   })
 })
 
-describe('what the chaos must catch', () => {
+describe('the chaos test catches', () => {
   afterEach(() => vi.restoreAllMocks())
   const caught = async (options: Options = {}) => {
     let failures = 0
@@ -140,7 +140,7 @@ describe('what the chaos must catch', () => {
     return failures
   }
 
-  test('repetitions that are applied again', async () => {
+  test('duplicates that are applied again', async () => {
     const { admit } = Streams.prototype
     vi.spyOn(Streams.prototype, 'admit').mockImplementation(function (this: Streams, ...args) {
       const admission = admit.apply(this, args)
@@ -149,7 +149,7 @@ describe('what the chaos must catch', () => {
     expect(await caught()).toBeGreaterThan(3)
   })
 
-  test('gaps that are let through', async () => {
+  test('gaps that are accepted', async () => {
     const { admit } = Streams.prototype
     vi.spyOn(Streams.prototype, 'admit').mockImplementation(function (this: Streams, run, ...rest) {
       return admit.call(this, { ...run, previous: 0 }, ...rest)
@@ -157,7 +157,7 @@ describe('what the chaos must catch', () => {
     expect(await caught()).toBeGreaterThan(3)
   })
 
-  test('answers before the sync', async () => {
+  test('responses sent before the sync', async () => {
     const { write } = SimulatedEngine.prototype
     vi.spyOn(SimulatedEngine.prototype, 'write').mockImplementation(function (this: SimulatedEngine, batch) {
       return write.call(this, { ...batch, sync: false })
@@ -165,14 +165,14 @@ describe('what the chaos must catch', () => {
     expect(await caught()).toBeGreaterThan(3)
   })
 
-  test('answers that are not the first ones', async () => {
+  test('duplicates that get a different response', async () => {
     vi.spyOn(Streams.prototype, 'recall').mockImplementation((_run, count) =>
       Array.from({ length: count }, () => ({ length: 1, nowMs: 0 })),
     )
     expect(await caught()).toBeGreaterThan(3)
   })
 
-  test('logic that depends on more than entry and reader', async () => {
+  test('nondeterministic logic', async () => {
     let calls = 0
     class Moody extends Toy {
       override mutate(...args: Parameters<Toy['mutate']>) {
@@ -194,7 +194,7 @@ describe('what the chaos must catch', () => {
     expect(await caught({ coprocessor: () => new Lossy() })).toBe(5)
   })
 
-  test('a split that does not copy the marks', async () => {
+  test('a split that does not copy the client sessions', async () => {
     vi.spyOn(Streams.prototype, 'copyTo').mockImplementation(() => {})
     expect(await caught({ splitMs: 150, splitsMax: 20 })).toBeGreaterThan(0)
   })

@@ -57,12 +57,12 @@ const DESCRIPTOR: RangeDescriptor = {
 }
 const CONFIG = { voters: [1, 2], outgoing: [1, 3], learners: [4], learnersNext: [3], autoLeave: true }
 
-/** The frame is valid until the next one is written. */
+/** Copies a frame, because the encoder reuses its buffer. */
 const copied = (frame: Uint8Array) => new Uint8Array(frame)
-/** Keys are looked for, so nothing reads them back. */
+/** Keys are only looked up, so they have no decoder. */
 const KEY: Format<Uint8Array> = { encode: copied, decode: null }
 
-// --- between stores: raft's messages and those of snapshots have tables of their own, beside their codecs
+// Messages between stores. Raft and snapshot messages have their own tables, in the tests of their codecs.
 
 const packets: EachType<Packet> = {
   raft: [{ type: 'raft', range: 'r1', message: { type: 'wake', from: 1, to: 2, term: 3 } }, '01080109027231010203'],
@@ -93,7 +93,7 @@ const packets: EachType<Packet> = {
   ],
 }
 frozen<Packet>(
-  'what a store says',
+  'store packets',
   { encode: (packet) => encodePackets([packet]), decode: (frame) => decodePackets(frame)[0] },
   packets,
 )
@@ -121,7 +121,7 @@ frozen<Batch>(
   },
 )
 frozen<{ service: ServiceName; query: unknown }>(
-  'a question to a range',
+  'a range query',
   {
     encode: ({ service, query }) =>
       encodeRequest(service, { range: 'r1', epochVersion: 2, key: bytes('k'), linearizable: true, query }, ANSWERS),
@@ -138,7 +138,7 @@ frozen<{ service: ServiceName; query: unknown }>(
   },
 )
 frozen<readonly unknown[]>(
-  'answers of a range',
+  'range responses',
   { encode: (values) => encodeAnswers(values, ANSWERS), decode: (frame) => decodeAnswers(frame, ANSWERS) },
   {
     plain: [
@@ -147,14 +147,14 @@ frozen<readonly unknown[]>(
     ],
   },
 )
-frozen('that a majority has received a batch', onChannel(RECEIPT), {
+frozen('an early acknowledgement', onChannel(RECEIPT), {
   receipt: [{ stream: 'h1.2', number: 2 ** 40 }, '01000000000068312e32'],
 })
 
 type Letters = Parameters<typeof encodeLetters>[0]
 const who = { holder: 'h2', incarnation: 7 }
 frozen<Letters>(
-  'what is said of leases',
+  'lease messages',
   { encode: encodeLetters, decode: (frame) => decodeLetters(Buffer.from(frame)) },
   {
     asks: [
@@ -203,7 +203,7 @@ frozen<readonly Pair[]>(
   },
 )
 
-// --- a range's log and its records
+// A range's log and metadata.
 
 const head = { logic: 1, nowMs: 1_700_000_000_000, epochVersion: 2 }
 const entries: EachType<Entry<MetaCommand>> = {
@@ -266,7 +266,7 @@ frozen<{ config: typeof CONFIG; next: number }>(
   { config: [{ config: CONFIG, next: 5 }, '01020102020103010401030105'] },
 )
 frozen<raftSchema.Gone>(
-  'that a replica is gone',
+  'a replica tombstone',
   { encode: ({ replica, absorption }) => raftSchema.encodeGone(replica, absorption), decode: raftSchema.decodeGone },
   {
     removed: [{ replica: 300, absorption: null }, 'ac02'],
@@ -274,7 +274,7 @@ frozen<raftSchema.Gone>(
   },
 )
 frozen(
-  'a replica without a state',
+  'an uninitialized replica',
   { encode: raftSchema.encodeNewcomer, decode: raftSchema.decodeNewcomer },
   {
     newcomer: [
@@ -284,12 +284,12 @@ frozen(
   },
 )
 frozen<readonly raftSchema.Place[]>(
-  'where the replicas of a change are',
+  'the replica placements of a configuration change',
   { encode: raftSchema.encodePlaces, decode: raftSchema.decodePlaces },
   { places: [[{ replica: 3, store: 's3' }], '0103027333'] },
 )
 frozen(
-  'the marker of an installation',
+  'a snapshot install marker',
   { encode: encodeMarker, decode: decodeMarker },
   {
     marker: [
@@ -321,7 +321,7 @@ frozen<rangeSchema.Mark>(
   },
 )
 frozen(
-  'a part in a merge',
+  'the merge state',
   { encode: encodeMergeState, decode: decodeMergeState },
   {
     both: [
@@ -347,7 +347,7 @@ frozen('keys of a range and of its log', KEY, {
   'lost writes': [raftSchema.LOSS_KEY, '0067'],
 })
 
-test('replicas of other builds come to the same hash', () => {
+test('the replica checksum is the same across versions', () => {
   const writes = [
     { type: 'put', key: bytes('key'), value: bytes('value') },
     { type: 'delete', key: bytes('k') },
@@ -356,7 +356,7 @@ test('replicas of other builds come to the same hash', () => {
   expect([hashWrites(7, writes), joinHashes(7, 8)]).toEqual([2166538605, 1244272528])
 })
 
-// --- the cluster's records
+// The records of the meta range.
 
 const changes = [{ section: 'tenants', name: 't1', value: bytes('v'), expected: 7 }]
 const commands: EachType<MetaCommand> = {
@@ -379,12 +379,12 @@ const commands: EachType<MetaCommand> = {
   gone: [gone, '010107026831'],
 }
 frozen<MetaCommand>(
-  "a command to the cluster's records",
+  'a meta command',
   { encode: (command) => encodeCommands([command]), decode: (entry) => decodeCommands(entry)[0] },
   commands,
 )
 
-/** With its key, whose length is in front. */
+/** Encodes the record that a change writes, preceded by its length-prefixed key. */
 function recordOf(change: MetaChange): Uint8Array {
   const [key, value] = keyAndValueOf(change)
   return Buffer.concat([Buffer.of(key.length), key, value])
@@ -405,7 +405,7 @@ function keyAndValueOf(change: MetaChange): [Uint8Array, Uint8Array] {
     case 'gone':
       return [goneKey(change.gone.host), goneValue(change.gone)]
     case 'setting-removed':
-      throw new Error('Nothing is left of it')
+      throw new Error('The change wrote no record')
   }
 }
 
@@ -433,7 +433,7 @@ const records: Omit<EachType<MetaChange>, 'setting-removed'> = {
   gone: [{ type: 'gone', gone: { host: 'h1' as HostId, goneMs: 1_700_000_000_000 } }, '030668310180d095ffbc31'],
 }
 frozen<MetaChange>(
-  "one of the cluster's records",
+  'a meta record',
   {
     encode: recordOf,
     decode: (record) => readRecord(record.subarray(1, 1 + record[0]!), record.subarray(1 + record[0]!)),
@@ -441,7 +441,7 @@ frozen<MetaChange>(
   records,
 )
 frozen(
-  "the books of the cluster's records",
+  'the meta index records',
   { encode: booksValue, decode: readBooks },
   {
     books: [{ revision: 300, settings: 2, bytes: 4_000 }, '01ac0202a01f'],
@@ -456,7 +456,7 @@ const responses: EachType<MetaResponse> = {
     '01010905047479706506077265667573656406726561736f6e0608636f6e666c6963740664657461696c060164087265766973696f6e04ac020763757272656e7409040773656374696f6e060774656e616e7473046e616d65060274310576616c75650701760776657273696f6e04ac02',
   ],
 }
-frozen("the answer to a command to the cluster's records", STRUCTURED, responses)
+frozen('the response to a meta command', STRUCTURED, responses)
 const queries: EachType<MetaQuery> = {
   snapshot: [
     { type: 'snapshot', from: bytes('k'), bytesMax: 4_000, unless: 300 },
@@ -467,7 +467,7 @@ const queries: EachType<MetaQuery> = {
     '010109030474797065060773657474696e670773656374696f6e060774656e616e7473046e616d6506027431',
   ],
 }
-frozen("a question to the cluster's records", STRUCTURED, queries)
+frozen('a meta query', STRUCTURED, queries)
 const answers: EachType<MetaAnswer> = {
   same: [{ type: 'same', revision: 300 }, '010109020474797065060473616d65087265766973696f6e04ac02'],
   page: [
@@ -479,9 +479,9 @@ const answers: EachType<MetaAnswer> = {
     '010109030474797065060773657474696e67087265766973696f6e04ac020773657474696e6709040773656374696f6e060774656e616e7473046e616d65060274310576616c75650701760776657273696f6e04ac02',
   ],
 }
-frozen('its answer', STRUCTURED, answers)
+frozen('the response to a meta query', STRUCTURED, answers)
 
-// --- the engine's own
+// The engine's own records.
 
 frozen('the number of a batch', { encode: encodeNumber, decode: null }, { number: [2 ** 40, '0000010000000000'] })
 frozen<null>(

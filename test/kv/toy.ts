@@ -11,7 +11,7 @@ import type {
   Reader,
 } from '../../src/kv/range/coprocessor.ts'
 
-/** `append` puts a word behind the key's text; `expire` (timed work) removes the key. */
+/** `append` adds a word to the key's text. `expire`, a scheduled command, removes the key. */
 export type ToyCommand =
   | { type: 'append'; key: string; word: string; expiresMs?: number }
   | { type: 'expire'; key: string }
@@ -24,7 +24,7 @@ export type ToyEffect = { key: string; word: string }
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 export const text = (data: Uint8Array): string => new TextDecoder().decode(data)
 
-/** The least coprocessor that shows order, repetition and loss: each key holds the words appended to it. */
+/** A minimal coprocessor that reveals reordering, duplication and loss: each key holds the words appended to it. */
 export class Toy implements Coprocessor<ToyCommand, ToyResponse, ToyQuery, string | null, ToyEffect> {
   readonly service = 'inbox'
   version = 1
@@ -100,7 +100,7 @@ export class Toy implements Coprocessor<ToyCommand, ToyResponse, ToyQuery, strin
   }
 }
 
-/** Derived state as a service keeps it: all keys of the node, from what it is told alone. */
+/** An observer that mirrors all of the node's keys, using only its notifications. */
 export class ToyObserver implements RangeObserver<ToyEffect> {
   readonly state = new Map<string, string>()
   readonly log: string[] = []
@@ -116,7 +116,7 @@ export class ToyObserver implements RangeObserver<ToyEffect> {
     for (const write of applied.writes) {
       if (write.type === 'put') {
         const landed = applied.reader.get(write.key)
-        if (landed === undefined) throw new Error('An observer was told before the write was readable')
+        if (landed === undefined) throw new Error('An observer was notified before the write was readable')
         this.state.set(text(write.key), text(write.value))
       } else if (write.type === 'delete') this.state.delete(text(write.key))
     }
@@ -134,7 +134,7 @@ export class ToyObserver implements RangeObserver<ToyEffect> {
   }
 }
 
-/** Two keys of one hash. */
+/** Returns two keys with the same hash. */
 export function collidingKeys(): [Uint8Array, Uint8Array] {
   const seen = new Map<number, Uint8Array>()
   for (let n = 0; ; n++) {

@@ -9,7 +9,7 @@ const range = (...stores: string[]): RangeDescriptor => ({
 })
 const silent = new BrokerError('TIMEOUT', 'No answer')
 
-test('who does not answer is followed by the next replica, and the last by the first', () => {
+test('unresponsive replicas are tried in rotation', () => {
   const leaders = new Leaders()
   const asked = [1, 2, 3, 4].map(() => {
     const store = leaders.of(range('s1', 's2', 's3'))
@@ -19,7 +19,7 @@ test('who does not answer is followed by the next replica, and the last by the f
   expect(asked).toEqual(['s1', 's2', 's3', 's1'])
 })
 
-test('one replica is left of the range, and not where its leader was', () => {
+test('finds the only remaining replica when the cached leader was removed', () => {
   const leaders = new Leaders()
   leaders.learn(new BrokerError('NOT_LEADER', '', { hint: { range: 'r1', leader: 's1' } }))
   leaders.doubt(range('s3'), silent)

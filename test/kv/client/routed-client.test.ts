@@ -24,7 +24,7 @@ interface Sent {
   answer: BatchAnswer<string>
 }
 
-/** A client on a transport that the test answers by hand. Commands are words, the first letter is the key. */
+/** Creates a client whose transport the test answers manually. Commands are words, and the first letter is the key. */
 function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], commandBytes?: () => number) {
   const world = new World({ seed: 1 })
   const sent: Sent[] = []
@@ -54,8 +54,8 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
         void done.push(error === null ? `${word}:${response}` : `${word}!${(error as BrokerError).code}`),
       deadlineMs === undefined ? undefined : { deadlineMs },
     )
-  /** What was sent since the last look: `range[previous>first] words`. */
-  const look = () =>
+  /** Returns the batches sent since the last call, described as `range[previous>first] words`. */
+  const takeSent = () =>
     sent.splice(0).map(({ batch, answer }) => ({
       shape: `${batch.range}[${batch.run.previous}>${batch.run.first}] ${batch.commands.join(' ')}`,
       ok: () =>
@@ -68,15 +68,15 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
       answer,
     }))
   const flush = () => world.run(0)
-  return { world, client, sent, asked, known, done, call, look, flush }
+  return { world, client, sent, asked, known, done, call, takeSent, flush }
 }
 
-describe('where no majority of a range can be reached', () => {
-  test('calls are refused 4 s after the last answer, and where one can, they have their time', async () => {
-    const { world, client, call, look, flush, done, known } = setup()
+describe('when no quorum of a range is reachable', () => {
+  test('calls fail 4 s after the last response, but get their full deadline if a quorum is reachable', async () => {
+    const { world, client, call, takeSent, flush, done, known } = setup()
     call('a1')
     await flush()
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     await world.run(3_000)
     call('a2')
     const read = client.query(bytes('a'), 'q').catch((error: BrokerError) => done.push(`q!${error.code}`))
@@ -93,14 +93,14 @@ describe('where no majority of a range can be reached', () => {
     expect(done.at(-1)).toBe('a3!NO_QUORUM')
   })
 
-  test('what is answered goes on', async () => {
-    const { world, call, look, flush, done, known } = setup()
+  test('calls continue as long as responses arrive', async () => {
+    const { world, call, takeSent, flush, done, known } = setup()
     known.majority = false
     for (let i = 0; i < 10; i++) {
       call(`a${i}`)
       await flush()
       await world.run(1_000)
-      for (const each of look()) each.ok()
+      for (const each of takeSent()) each.ok()
     }
     expect(done).toHaveLength(10)
     expect(done.every((text) => text.endsWith(':ok'))).toBe(true)
@@ -108,26 +108,26 @@ describe('where no majority of a range can be reached', () => {
 })
 
 describe('commands', () => {
-  test('those of one turn travel in one batch for each range, consecutive turns are pipelined', async () => {
-    const { call, look, flush, done } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
+  test('the commands of one loop iteration form one batch per range, and batches are pipelined', async () => {
+    const { call, takeSent, flush, done } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
     for (const word of ['a1', 'z1', 'a2']) call(word)
     await flush()
     call('b1')
     await flush()
-    const batches = look()
+    const batches = takeSent()
     expect(batches.map((each) => each.shape)).toEqual(['r1[0>1] a1 a2', 'r2[0>1] z1', 'r1[2>3] b1'])
     expect(new Set(batches.map((each) => each.batch.run.stream)).size).toBe(2)
     for (const each of batches) each.ok()
     expect(done).toEqual(['a1:ok', 'a2:ok', 'z1:ok', 'b1:ok'])
   })
 
-  test('answers are handed out in order, and once', async () => {
-    const { call, look, flush, done } = setup()
+  test('responses are delivered in order, once', async () => {
+    const { call, takeSent, flush, done } = setup()
     call('a1')
     await flush()
     call('a2')
     await flush()
-    const [first, second] = look()
+    const [first, second] = takeSent()
     second!.ok()
     expect(done).toEqual([])
     first!.ok()
@@ -136,108 +136,108 @@ describe('commands', () => {
     expect(done).toEqual(['a1:ok', 'a2:ok'])
     call('a3')
     await flush()
-    expect(look()[0]!.batch.run).toMatchObject({ previous: 2, first: 3, answered: 2 })
+    expect(takeSent()[0]!.batch.run).toMatchObject({ previous: 2, first: 3, answered: 2 })
   })
 
-  test('after a doubt everything from the first unanswered is sent again, with the same numbers', async () => {
-    const { world, call, look, flush, done } = setup()
+  test('after an error, everything from the first pending call is resent with the same numbers', async () => {
+    const { world, call, takeSent, flush, done } = setup()
     for (const word of ['a1', 'a2', 'a3']) {
       call(word)
       await flush()
     }
-    const [first, second, third] = look()
+    const [first, second, third] = takeSent()
     first!.ok()
     second!.fail('UNAVAILABLE')
     third!.fail('UNAVAILABLE')
     await world.run(1_000)
-    const again = look()
+    const again = takeSent()
     expect(again.map((each) => each.shape)).toEqual(['r1[1>2] a2 a3'])
     again[0]!.ok()
     expect(done).toEqual(['a1:ok', 'a2:ok', 'a3:ok'])
   })
 
-  test('an error of an earlier attempt says nothing about this one', async () => {
-    const { world, call, look, flush, done } = setup({ attemptMs: 300 })
+  test('an error from an earlier attempt is ignored', async () => {
+    const { world, call, takeSent, flush, done } = setup({ attemptMs: 300 })
     call('a1')
     await flush()
-    const [first] = look()
+    const [first] = takeSent()
     await world.run(450)
-    expect(look()).toHaveLength(1)
+    expect(takeSent()).toHaveLength(1)
     first!.fail('NOT_LEADER')
     first!.fail('RANGE_HALTED')
     await world.run(100)
-    expect(look()).toEqual([])
+    expect(takeSent()).toEqual([])
     expect(done).toEqual([])
   })
 
-  test('silence is a doubt', async () => {
-    const { world, call, look, flush } = setup({ attemptMs: 300 })
+  test('a batch without a response is resent', async () => {
+    const { world, call, takeSent, flush } = setup({ attemptMs: 300 })
     call('a1')
     await flush()
-    expect(look()).toHaveLength(1)
+    expect(takeSent()).toHaveLength(1)
     await world.run(1_000)
-    expect(look()[0]!.shape).toBe('r1[0>1] a1')
+    expect(takeSent()[0]!.shape).toBe('r1[0>1] a1')
   })
 
-  test('a redirect is followed at once', async () => {
-    const { world, call, look, flush, sent } = setup()
+  test('a redirect is followed immediately', async () => {
+    const { world, call, takeSent, flush, sent } = setup()
     call('a1')
     await flush()
-    look()[0]!.fail('NOT_LEADER', { range: 'r1', leader: 's2' })
+    takeSent()[0]!.fail('NOT_LEADER', { range: 'r1', leader: 's2' })
     await flush()
     expect(sent[0]!.store).toBe('s2')
     expect(world.elapsedMs).toBeLessThan(1)
   })
 
-  test('at the deadline a call ends, and what was called after it, which would go before it when it is tried again', async () => {
-    const { world, call, look, flush, done } = setup()
+  test('a call that times out also fails later calls, which could otherwise overtake its retry', async () => {
+    const { world, call, takeSent, flush, done } = setup()
     call('a1', 500)
     call('a2')
     await flush()
-    look()
+    takeSent()
     await world.run(700)
     expect(done).toEqual(['a1!TIMEOUT', 'a2!TIMEOUT'])
     call('a1')
     await flush()
-    const [again] = look()
+    const [again] = takeSent()
     expect(again!.shape).toBe('r1[0>3] a1')
     again!.ok()
     expect(done.at(-1)).toBe('a1:ok')
   })
 
-  test('what cannot succeed fails at once, and only that', async () => {
-    const { world, call, look, flush, done } = setup()
+  test('a permanent error fails only its own batch, immediately', async () => {
+    const { world, call, takeSent, flush, done } = setup()
     call('a1')
     await flush()
     call('a2')
     await flush()
-    look()[0]!.fail('RANGE_HALTED')
+    takeSent()[0]!.fail('RANGE_HALTED')
     await world.run(1_000)
-    look().at(-1)!.ok()
+    takeSent().at(-1)!.ok()
     expect(done).toEqual(['a1!RANGE_HALTED', 'a2:ok'])
   })
 
-  test('an answer that is no longer kept is an error, not a second application', async () => {
-    const { call, look, flush, done } = setup()
+  test('a response that is no longer cached is an error, and the command is not applied again', async () => {
+    const { call, takeSent, flush, done } = setup()
     call('a1')
     call('a2')
     await flush()
-    look()[0]!.answer(null, [LOST, 'ok'])
+    takeSent()[0]!.answer(null, [LOST, 'ok'])
     expect(done).toEqual(['a1!UNAVAILABLE', 'a2:ok'])
   })
 
-  test('a range that forgot the stream gets a new one', async () => {
-    const { world, call, look, flush, done } = setup()
+  test('a new stream is started if the range has evicted the old one', async () => {
+    const { world, call, takeSent, flush, done } = setup()
     call('a1')
     await flush()
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     call('a2')
     call('a3')
     await flush()
-    const [before] = look()
+    const [before] = takeSent()
     before!.fail('SEQUENCE_GAP', { applied: 0 })
     await world.run(1_000)
-    const [after] = look()
+    const [after] = takeSent()
     expect(after!.shape).toBe('r1[0>1] a2 a3')
     expect(after!.batch.run.stream).not.toBe(before!.batch.run.stream)
     before!.answer(null, ['old', 'old'])
@@ -246,21 +246,21 @@ describe('commands', () => {
     expect(done).toEqual(['a1:ok', 'a2:ok', 'a3:ok'])
   })
 
-  test('a batch that overtook another one is no reason for a new stream', async () => {
-    const { world, call, look, flush } = setup()
+  test('a reordered batch does not start a new stream', async () => {
+    const { world, call, takeSent, flush } = setup()
     call('a1')
     await flush()
     call('a2')
     await flush()
-    const [first, second] = look()
+    const [first, second] = takeSent()
     first!.ok()
     second!.fail('SEQUENCE_GAP', { applied: 0 })
     await world.run(1_000)
-    const [again] = look()
+    const [again] = takeSent()
     expect([again!.shape, again!.batch.run.stream]).toEqual(['r1[1>2] a2', second!.batch.run.stream])
   })
 
-  test('beyond the bound: OVERLOADED, in commands and in bytes', async () => {
+  test('calls beyond the command or byte limit fail with OVERLOADED', async () => {
     const { call, done, flush } = setup({ commandsMax: 2 })
     for (const word of ['a1', 'a2', 'a3']) call(word)
     expect(done).toEqual([])
@@ -272,9 +272,9 @@ describe('commands', () => {
     expect(small.done).toEqual(['a2!OVERLOADED'])
   })
 
-  test('a command that has room does not go before one that had none, and whose caller is yet to hear', async () => {
+  test('a small command does not overtake a rejected one whose caller has not been notified yet', async () => {
     let size = 60
-    const { call, done, flush, look } = setup({ bytesMax: 100 }, undefined, () => size)
+    const { call, done, flush, takeSent } = setup({ bytesMax: 100 }, undefined, () => size)
     for (const [word, bytes] of [
       ['a1', 60],
       ['a2', 60],
@@ -287,56 +287,56 @@ describe('commands', () => {
     expect(done).toEqual(['a2!OVERLOADED', 'a3!OVERLOADED'])
     call('a4')
     await flush()
-    expect(look().flatMap(({ batch }) => batch.commands)).toEqual(['a1', 'a4'])
+    expect(takeSent().flatMap(({ batch }) => batch.commands)).toEqual(['a1', 'a4'])
   })
 
-  test('large turns leave in several batches', async () => {
-    const { call, look, flush } = setup({ batchCommandsMax: 2, batchBytesMax: 1_000 })
+  test('many commands are sent in several batches', async () => {
+    const { call, takeSent, flush } = setup({ batchCommandsMax: 2, batchBytesMax: 1_000 })
     for (const word of ['a1', 'a2', 'a3']) call(word)
     await flush()
-    expect(look().map((each) => each.shape)).toEqual(['r1[0>1] a1 a2', 'r1[2>3] a3'])
+    expect(takeSent().map((each) => each.shape)).toEqual(['r1[0>1] a1 a2', 'r1[2>3] a3'])
   })
 
-  test('beyond the window calls wait here, so that a slow range is not sent them all again and again', async () => {
-    const { world, call, look, flush, done } = setup({ batchCommandsMax: 2, windowBytesMax: 128, attemptMs: 300 })
+  test('calls beyond the window wait in the client, so retries to a slow range stay small', async () => {
+    const { world, call, takeSent, flush, done } = setup({ batchCommandsMax: 2, windowBytesMax: 128, attemptMs: 300 })
     for (const word of ['a1', 'a2', 'a3', 'a4', 'a5']) call(word) // 64 bytes each
     await flush()
-    const [first, ...rest] = look()
+    const [first, ...rest] = takeSent()
     expect([first!.shape, rest]).toEqual(['r1[0>1] a1 a2', []])
     first!.ok()
     await flush()
-    expect(look().map(({ shape }) => shape)).toEqual(['r1[2>3] a3 a4'])
+    expect(takeSent().map(({ shape }) => shape)).toEqual(['r1[2>3] a3 a4'])
     await world.run(500)
-    expect(look().map(({ shape }) => shape)).toEqual(['r1[2>3] a3 a4'])
+    expect(takeSent().map(({ shape }) => shape)).toEqual(['r1[2>3] a3 a4'])
     expect(done).toEqual(['a1:ok', 'a2:ok'])
   })
 
-  test('silence is longer where much is on its way', async () => {
-    const { world, client, look, flush } = setup({ attemptMs: 300 }, [range('r1', 1)], () => 3 * 1024 * 1024)
+  test('the response timeout grows with the bytes in flight', async () => {
+    const { world, client, takeSent, flush } = setup({ attemptMs: 300 }, [range('r1', 1)], () => 3 * 1024 * 1024)
     client.mutateWith(bytes('a'), 'a1', () => {})
     await flush()
-    expect(look()).toHaveLength(1)
+    expect(takeSent()).toHaveLength(1)
     await world.run(1_100)
-    expect(look()).toEqual([])
+    expect(takeSent()).toEqual([])
     await world.run(200)
-    expect(look()).toHaveLength(1)
+    expect(takeSent()).toHaveLength(1)
   })
 
-  test('a call that is next in turn is not given up', async () => {
-    const { world, call, look, flush, done } = setup({ batchCommandsMax: 1, windowBytesMax: 1, deadlineMs: 1_000 })
+  test('a call does not time out while its range is making progress', async () => {
+    const { world, call, takeSent, flush, done } = setup({ batchCommandsMax: 1, windowBytesMax: 1, deadlineMs: 1_000 })
     for (let i = 0; i < 5; i++) call(`a${i}`)
     await flush()
     for (let i = 0; i < 4; i++) {
       await world.run(600)
-      look()[0]!.ok()
+      takeSent()[0]!.ok()
       await flush()
     }
     expect(done).toEqual(['a0:ok', 'a1:ok', 'a2:ok', 'a3:ok'])
-    await world.run(1_200) // its range is silent now
+    await world.run(1_200) // The range stops responding.
     expect(done.at(-1)).toBe('a4!TIMEOUT')
   })
 
-  test('whoever calls again as soon as a call is given up does not have it look at the time ever more often', async () => {
+  test('calling again from a timeout callback does not start additional timers', async () => {
     const { world, client, call, known } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
     let looks = 0
     Object.defineProperty(known, 'majority', { get: () => ++looks > 0 })
@@ -349,28 +349,28 @@ describe('commands', () => {
     expect(looks).toBeLessThanOrEqual(11)
   })
 
-  test('close ends what is under way', async () => {
-    const { client, call, look, flush, done } = setup()
+  test('close fails pending calls', async () => {
+    const { client, call, takeSent, flush, done } = setup()
     call('a1')
     await flush()
     const query = client.query(bytes('a'), 'q')
     await client.close()
     await expect(query).rejects.toMatchObject({ code: 'CLOSED' })
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     call('a2')
     await flush()
     expect(done).toEqual(['a1!CLOSED', 'a2!CLOSED'])
     await expect(client.query(bytes('a'), 'q')).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  test('a callback that throws stops nobody else', async () => {
-    const { client, call, look, flush, done } = setup()
+  test('a callback that throws does not affect other calls', async () => {
+    const { client, call, takeSent, flush, done } = setup()
     client.mutateWith(bytes('a'), 'a0', () => {
       throw new Error('mine')
     })
     call('a1')
     await flush()
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     expect(done).toEqual(['a1:ok'])
   })
 })
@@ -379,31 +379,31 @@ describe('splits', () => {
   const left = range('r1', 2, undefined, 'm')
   const right = range('r2', 2, 'm')
 
-  test('calls move with their numbers, and name the one before them on their way', async () => {
-    const { call, look, flush, done } = setup()
+  test('moved calls keep their sequence numbers and name their new predecessor', async () => {
+    const { call, takeSent, flush, done } = setup()
     call('m0')
     await flush()
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     for (const word of ['a1', 'z1', 'a2', 'z2']) call(word)
     await flush()
-    look()[0]!.fail('EPOCH_MISMATCH', { descriptors: [left, right] })
+    takeSent()[0]!.fail('EPOCH_MISMATCH', { descriptors: [left, right] })
     call('z3')
     call('a3')
     await flush()
-    const batches = look()
+    const batches = takeSent()
     expect(batches.map((each) => each.shape).toSorted()).toEqual(
       ['r1[1>2] a1', 'r1[2>4] a2', 'r1[4>6] a3', 'r2[1>3] z1', 'r2[3>5] z2'].toSorted(),
     )
     expect(batches.map((each) => each.batch.run.answered)).toEqual([1, 1, 1, 1, 1])
-    // What the other side is sent is not given up: after a merge it may come here.
+    // Numbers sent to the other range are reported as pending, because a merge could bring them back.
     const apart = new Map(batches.map((each) => [each.shape, each.batch.run.apart]))
     expect(apart.get('r1[1>2] a1')).toBe(undefined)
     expect(apart.get('r1[2>4] a2')).toEqual([[3, 3]])
     expect(apart.get('r2[1>3] z1')).toEqual([[2, 2]])
     for (const each of batches) each.ok()
-    // What is new on a side that calls were moved to waits for them, and has numbers of its own.
+    // New calls wait for the moved ones, and use their own stream.
     await flush()
-    const [late] = look()
+    const [late] = takeSent()
     expect(late!.shape).toBe('r2[0>1] z3')
     expect(late!.batch.run.stream).not.toBe(batches[0]!.batch.run.stream)
     late!.ok()
@@ -411,46 +411,46 @@ describe('splits', () => {
     expect(done.filter((each) => each.startsWith('a'))).toEqual(['a1:ok', 'a2:ok', 'a3:ok'])
   })
 
-  test('a range that is taken over: its calls keep stream and numbers, and new ones on its keys wait for them', async () => {
-    const { call, look, flush, done } = setup({}, [left, right])
+  test('after a merge, moved calls keep their stream and numbers, and new calls wait for them', async () => {
+    const { call, takeSent, flush, done } = setup({}, [left, right])
     for (const word of ['a1', 'z1']) call(word)
     await flush()
-    const [, before] = look()
+    const [, before] = takeSent()
     before!.fail('RANGE_NOT_FOUND', { descriptors: [range('r1', 3)] })
     call('z2')
     call('b1')
     await flush()
-    const again = look()
+    const again = takeSent()
     const moved = again.find(({ shape }) => shape === 'r1[0>1] z1')!
     expect(moved.batch.run.stream).toBe(before!.batch.run.stream)
     expect(again.some(({ shape }) => shape.includes('z2'))).toBe(false)
     moved.ok()
     for (const each of again) if (each !== moved) each.ok()
     await flush()
-    for (const each of look()) each.ok()
+    for (const each of takeSent()) each.ok()
     expect(done.filter((each) => each.startsWith('z'))).toEqual(['z1:ok', 'z2:ok'])
     expect(done.toSorted()).toEqual(['a1:ok', 'b1:ok', 'z1:ok', 'z2:ok'])
   })
 
-  test('calls that wait for those that came from elsewhere are given up with them', async () => {
-    const { world, call, look, flush, done } = setup({}, [left, right])
+  test('calls that wait for moved calls time out together with them', async () => {
+    const { world, call, takeSent, flush, done } = setup({}, [left, right])
     call('z1', 500)
     await flush()
-    look()[0]!.fail('RANGE_NOT_FOUND', { descriptors: [range('r1', 3)] })
+    takeSent()[0]!.fail('RANGE_NOT_FOUND', { descriptors: [range('r1', 3)] })
     call('z2')
     await world.run(700)
     expect(done).toEqual(['z1!TIMEOUT', 'z2!TIMEOUT'])
-    look()
+    takeSent()
     call('z3')
     await flush()
-    expect(look().at(-1)!.batch.commands).toEqual(['z3'])
+    expect(takeSent().at(-1)!.batch.commands).toEqual(['z3'])
   })
 
-  test('a range that had no calls under way begins a stream of its own', async () => {
-    const { call, look, flush, known, asked, client } = setup()
+  test('a range without pending calls starts its own stream', async () => {
+    const { call, takeSent, flush, known, asked, client } = setup()
     call('z1')
     await flush()
-    const [first] = look()
+    const [first] = takeSent()
     first!.ok()
     known.ranges = [left, right]
     const query = client.query(bytes('z'), 'q')
@@ -459,28 +459,28 @@ describe('splits', () => {
     expect(await query).toBe('answer')
     call('z2')
     await flush()
-    const [second] = look()
+    const [second] = takeSent()
     expect(second!.shape).toBe('r2[0>1] z2')
     expect(second!.batch.run.stream).not.toBe(first!.batch.run.stream)
   })
 
-  test('an answer that waited for a call of the other side waits no longer', async () => {
-    const { call, look, flush, done } = setup()
+  test('a response is delivered once the earlier call has moved to another range', async () => {
+    const { call, takeSent, flush, done } = setup()
     call('a1')
     await flush()
     call('z1')
     await flush()
-    const [first, second] = look()
+    const [first, second] = takeSent()
     second!.ok()
     expect(done).toEqual([])
     first!.fail('EPOCH_MISMATCH', { descriptors: [left, right] })
     expect(done).toEqual(['z1:ok'])
     await flush()
-    look()[0]!.ok()
+    takeSent()[0]!.ok()
     expect(done).toEqual(['z1:ok', 'a1:ok'])
   })
 
-  test('deadlines hold for calls that silence moved to a new range', async () => {
+  test('deadlines still apply to calls that were moved after a response timeout', async () => {
     const { world, call, known, done, flush } = setup({ attemptMs: 300 })
     call('z1', 2_000)
     await flush()
@@ -489,18 +489,18 @@ describe('splits', () => {
     expect(done).toEqual(['z1!TIMEOUT'])
   })
 
-  test('keys of a part that is not known yet wait at the old range', async () => {
-    const { world, call, look, flush, known, done } = setup()
+  test('calls for a range that is not known yet stay with the old range', async () => {
+    const { world, call, takeSent, flush, known, done } = setup()
     call('z1')
     await flush()
-    look()[0]!.fail('EPOCH_MISMATCH', { descriptors: [left] })
+    takeSent()[0]!.fail('EPOCH_MISMATCH', { descriptors: [left] })
     await world.run(5)
-    const [stale] = look()
+    const [stale] = takeSent()
     expect(stale!.batch).toMatchObject({ range: 'r1', epochVersion: 2 })
     known.ranges = [left, right]
     stale!.fail('EPOCH_MISMATCH', { descriptors: [left] })
     await world.run(1_000)
-    const [found] = look()
+    const [found] = takeSent()
     expect(found!.shape).toBe('r2[0>1] z1')
     found!.ok()
     expect(done).toEqual(['z1:ok'])
@@ -508,7 +508,7 @@ describe('splits', () => {
 })
 
 describe('queries', () => {
-  test('are asked again after a refusal and after silence, until the deadline', async () => {
+  test('are retried after a rejection or a timeout, until the deadline', async () => {
     const { world, client, asked } = setup({ attemptMs: 300 })
     const answer = client.query(bytes('a'), 'q')
     asked[0]!.answer(new BrokerError('NOT_LEADER', 'x', { hint: { range: 'r1', leader: 's2' } }), null)
@@ -532,7 +532,7 @@ describe('queries', () => {
     expect(await failed).toBe('TIMEOUT')
   })
 
-  test('go to the replica here where that is enough, and to the leader after it has failed', async () => {
+  test('try the local replica first if asked to, and then the leader', async () => {
     const places = ['s2', 's1'].map((store, i) => ({ store, replica: i + 1, role: 'voter' as const }))
     const { client, asked } = setup({}, [
       { ...range('r1', 1, undefined, 'm'), replicas: places },
@@ -548,16 +548,16 @@ describe('queries', () => {
     expect(asked[2]).toMatchObject({ request: { linearizable: true } })
   })
 
-  test('what cannot succeed fails at once', async () => {
+  test('fail immediately on a permanent error', async () => {
     const { client, asked } = setup()
     const answer = client.query(bytes('a'), 'q')
     asked[0]!.answer(new BrokerError('INVALID_ARGUMENT', 'x'), null)
     await expect(answer).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  test('without a range there is an error, not a wait in the dark', async () => {
+  test('fail with an error if no range is known', async () => {
     const { world, client, call, done } = setup({}, [range('r1', 1, 'b', 'c')])
-    expect(() => client.locate(bytes('z'))).toThrow('no range')
+    expect(() => client.locate(bytes('z'))).toThrow('No known range')
     call('z1', 1_000)
     await world.run(900)
     expect(done).toEqual([])
@@ -566,32 +566,32 @@ describe('queries', () => {
     expect(client.locate(bytes('b')).id).toBe('r1')
   })
 
-  test('commands that wait for a range that is not known are given up together', async () => {
-    const { world, call, known, look, done } = setup({}, [])
+  test('commands that wait for an unknown range time out together', async () => {
+    const { world, call, known, takeSent, done } = setup({}, [])
     call('a1', 500)
     call('a2')
     await world.run(700)
     expect(done).toEqual(['a1!RANGE_NOT_FOUND', 'a2!RANGE_NOT_FOUND'])
     known.ranges = [range('r1', 1)]
     await world.run(200)
-    expect(look()).toEqual([])
+    expect(takeSent()).toEqual([])
   })
 
-  test('commands wait for a range that is not known yet, and go in their order as soon as it is', async () => {
-    const { world, call, known, look, done } = setup({ commandsMax: 2 }, [])
+  test('commands wait for an unknown range, and are sent in order once it is known', async () => {
+    const { world, call, known, takeSent, done } = setup({ commandsMax: 2 }, [])
     for (const word of ['a1', 'a2', 'a3']) call(word)
     await world.run(150)
     expect(done).toEqual(['a3!RANGE_NOT_FOUND'])
     known.ranges = [range('r1', 1)]
     await world.run(150)
-    const [batch, ...rest] = look()
+    const [batch, ...rest] = takeSent()
     expect(rest).toEqual([])
     expect(batch!.shape).toBe('r1[0>1] a1 a2')
     batch!.ok()
     expect(done).toEqual(['a3!RANGE_NOT_FOUND', 'a1:ok', 'a2:ok'])
   })
 
-  test('a replica that does not answer may be none any more: the landscape tells who is', async () => {
+  test('the range cache is refreshed when a replica does not respond, because it may have been removed', async () => {
     const { world, call, known, sent, asked, client, done } = setup()
     call('a1')
     const answer = client.query(bytes('a'), 'q')
@@ -608,34 +608,34 @@ describe('queries', () => {
     expect(done).toEqual(['a1:ok'])
   })
 
-  test('a store without space is sent what needs none, at once; the rest fails', async () => {
-    const { call, look, flush, done } = setup()
+  test('if the disk is full, commands that need space fail and the others are resent immediately', async () => {
+    const { call, takeSent, flush, done } = setup()
     for (const word of ['a+', 'b-', 'c+']) call(word)
     await flush()
-    look()[0]!.fail('OVERLOADED', { growth: 'refused' })
+    takeSent()[0]!.fail('OVERLOADED', { growth: 'refused' })
     expect(done).toEqual(['a+!OVERLOADED', 'c+!OVERLOADED'])
     await flush()
-    const [again] = look()
+    const [again] = takeSent()
     expect(again!.shape).toBe('r1[0>2] b-')
     again!.ok()
     expect(done.at(-1)).toBe('b-:ok')
   })
 
-  test('what needs space fails with what was called before it', async () => {
-    const { call, look, flush, done } = setup()
+  test('a disk-full error also fails later commands that need space', async () => {
+    const { call, takeSent, flush, done } = setup()
     call('a+')
     await flush()
     for (const word of ['b+', 'c-']) call(word)
     await flush()
-    const [first] = look()
+    const [first] = takeSent()
     call('d+')
     first!.fail('OVERLOADED', { growth: 'refused' })
     expect(done).toEqual(['a+!OVERLOADED', 'b+!OVERLOADED', 'd+!OVERLOADED'])
     await flush()
-    expect(look().at(-1)!.shape).toBe('r1[0>3] c-')
+    expect(takeSent().at(-1)!.shape).toBe('r1[0>3] c-')
   })
 
-  test('where the replicas know of no leader there is no quorum; where none answers, it took too long', async () => {
+  test('a timeout is NO_QUORUM if the replicas know no leader, and TIMEOUT if none responds', async () => {
     const { world, call, sent, done } = setup({ deadlineMs: 1_000 })
     call('a1')
     for (let i = 0; i < 24; i++) {
@@ -660,7 +660,7 @@ describe('landscape', () => {
           `${each.id}@${each.epoch.version} ${each.start ? text(each.start) : ''}-${each.end ? text(each.end) : ''}`,
       )
 
-  test('newer descriptors replace older ones, whatever the order of their coming', () => {
+  test('newer descriptors replace older ones, in whatever order they arrive', () => {
     const all = [range('r1', 1), range('r1', 2, undefined, 'm'), range('r2', 3, 'm', 's'), range('r3', 3, 's')]
     const orders = [all, all.toReversed(), [all[2]!, all[0]!, all[1]!, all[3]!], [all[1]!, all[3]!, all[0]!, all[2]!]]
     for (const order of orders) {
@@ -673,7 +673,7 @@ describe('landscape', () => {
     }
   })
 
-  test('what is left of an old range stays until its new one is known', () => {
+  test('the remainder of an old descriptor stays until its replacement is known', () => {
     const landscape = new Landscape()
     landscape.update([range('r1', 1)])
     expect(landscape.update([range('r2', 2, 'g', 'm')])).toBe(true)
@@ -683,8 +683,8 @@ describe('landscape', () => {
   })
 })
 
-test('who waits for less than the answer hears once that a command was received, at the latest with its answer', async () => {
-  const { world, client, look, flush } = setup()
+test('the early acknowledgement callback is called once, at the latest with the response', async () => {
+  const { world, client, takeSent, flush } = setup()
   const heard: string[] = []
   const received = (tag: number) => void heard.push(`received ${tag}`)
   const call = (tag: number, options?: { received: typeof received }) =>
@@ -701,7 +701,7 @@ test('who waits for less than the answer hears once that a command was received,
   call(3)
   call(4, { received })
   await flush()
-  const [first, second] = look()
+  const [first, second] = takeSent()
   expect([first!.batch.early, second!.batch.early]).toEqual([false, true])
   second!.answer(null, null)
   second!.answer(null, null)
@@ -712,18 +712,18 @@ test('who waits for less than the answer hears once that a command was received,
   call(5, { received })
   call(6, { received })
   await flush()
-  const third = look()[0]!
+  const third = takeSent()[0]!
   third.answer(null, null)
   third.fail('UNAVAILABLE')
   await world.run(100)
-  const again = look()[0]!
+  const again = takeSent()[0]!
   expect(again.batch).toMatchObject({ early: false, run: { first: 5, count: 2 } })
   again.ok()
   call(7, { received })
   await flush()
-  look()[0]!.ok()
+  takeSent()[0]!.ok()
   call(8, { received })
   await flush()
-  look()[0]!.fail('INVALID_ARGUMENT')
+  takeSent()[0]!.fail('INVALID_ARGUMENT')
   expect(heard).toEqual(['received 5', 'received 6', 'done 5', 'done 6', 'received 7', 'done 7', 'failed 8'])
 })

@@ -2,12 +2,12 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { type FailureOptions, failures, idle, move } from '../../../bench/kv/workloads.ts'
 import { builtFleet } from '../../build.ts'
 
-/** Failures of each kind, the goal is 50; where nothing is said, one of one kind. */
+/** Failures to inject per kind; the full test uses 50. By default, one failure of one kind. */
 const ROUNDS = Number(process.env.ROUNDS ?? 1)
 const ALL = process.env.ROUNDS !== undefined
-/** Mebibytes of the range that moves; the goal is 1,024. */
+/** Size of the moved range in MiB; the full test uses 1,024. */
 const MOVE_MIB = Number(process.env.MOVE_MIB ?? 2)
-/** On a busy machine a process may not get a core for seconds: the goals hold where `MEASURE=1` says that it is quiet. */
+/** Timing targets are checked only with `MEASURE=1`, because a busy machine can starve a process for seconds. */
 const MEASURE = process.env.MEASURE === '1'
 const TEST_MS = 60_000 + 30_000 * ROUNDS + 1_000 * MOVE_MIB
 
@@ -19,7 +19,7 @@ beforeAll(async () => {
   program = await builtFleet()
 }, 120_000)
 
-describe('three stores in processes of their own', () => {
+describe('three stores in separate processes', () => {
   const run = (failure: FailureOptions['failure']) =>
     failures({ program, stores: 3, ranges: 4, rounds: ROUNDS, rate: 500, failure }, silent)
 
@@ -29,7 +29,7 @@ describe('three stores in processes of their own', () => {
     ['cut', 5_000],
   ] as const
   test.each(goals.slice(0, ALL ? goals.length : 1))(
-    'go on after a "%s" of who leads: nothing is lost, nothing is doubled',
+    'survive a "%s" of the leader without losing or duplicating a write',
     async (failure, goalMs) => {
       const { recoveriesMs, acknowledged, lost, doubled, unknown } = await run(failure)
       expect({ lost, doubled, unknown }).toEqual({ lost: 0, doubled: 0, unknown: 0 })
@@ -41,7 +41,7 @@ describe('three stores in processes of their own', () => {
   )
 
   test(
-    'a range moves to a new store while it is written, and nothing is lost',
+    'a range moves to a new store under writes, and nothing is lost',
     async () => {
       const options = { program, stores: 3, ranges: 1, bytes: MOVE_MIB * 1_048_576, rate: 500, beforeMs: 200 }
       const { figures } = await move({ ...options, nodeOptions: ['--max-old-space-size=256'] }, silent)
@@ -53,7 +53,7 @@ describe('three stores in processes of their own', () => {
   )
 
   test.runIf(MEASURE)(
-    'a thousand ranges that nobody uses cost less than a twentieth of a core',
+    'a thousand idle ranges use less than 5 percent of a core',
     async () => {
       const { percentOfACore } = await idle({ program, stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
       expect(Number(percentOfACore)).toBeLessThan(5)

@@ -22,8 +22,8 @@ function plant<Class extends object>(
   return () => Object.defineProperty(prototype, name, before)
 }
 
-/** Messages that should wait for the disk, and do not. */
-function atOnce(type: string): () => void {
+/** Plants a bug that sends messages of this type without waiting for the disk. */
+function sendWithoutWaiting(type: string): () => void {
   const { promise } = Outbox.prototype
   return plant(Outbox.prototype, 'promise', {
     value(this: Outbox, message: Parameters<typeof promise>[0]) {
@@ -33,7 +33,7 @@ function atOnce(type: string): () => void {
   })
 }
 
-/** What each bug breaks; the simulation must see it. */
+/** Bugs that the simulation must catch. Each function plants one and returns a function that removes it. */
 const BUGS: Record<string, () => () => void> = {
   'a vote is not written': () => {
     const { write } = Disk.prototype
@@ -44,8 +44,8 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'a vote is given before it is on disk': () => atOnce('vote-answer'),
-  'appends are answered before they are on disk': () => atOnce('append-answer'),
+  'a vote is given before it is on disk': () => sendWithoutWaiting('vote-answer'),
+  'appends are answered before they are on disk': () => sendWithoutWaiting('append-answer'),
   'the leader counts its own write before it is on disk': () => {
     const { match } = Replication.prototype
     return plant(Replication.prototype, 'match', {
@@ -69,13 +69,13 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'reports of replaced writes are believed': () =>
+  'completions of replaced writes are accepted': () =>
     plant(RaftLog.prototype, 'isCurrent', {
       value(this: RaftLog, report: Persisted) {
         return report.index <= this.lastIndex
       },
     }),
-  'an emptied replica forgets its vote': () => {
+  'a cleared replica forgets its vote': () => {
     const { empty } = Disk.prototype
     return plant(Disk.prototype, 'empty', {
       value(this: Disk, snapshot: Parameters<typeof empty>[0]) {
@@ -84,7 +84,7 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'whoever has more is emptied for a snapshot': () => plant(RaftNode.prototype, 'wants', { value: () => true }),
+  'a replica with a longer log is cleared for a snapshot': () => plant(RaftNode.prototype, 'wants', { value: () => true }),
   'the commit index is not written': () => {
     const { write } = Disk.prototype
     return plant(Disk.prototype, 'write', {
@@ -95,7 +95,7 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'what one has received counts for a majority': () => {
+  'one replica receiving an entry counts as a quorum': () => {
     const { news } = Receipts.prototype
     return plant(Receipts.prototype, 'news', {
       value(this: Receipts, _: Quorum, stored: Parameters<typeof news>[1]) {
@@ -103,8 +103,8 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'what is under way is not bounded': () => plant(Inflights.prototype, 'isFull', { value: () => false }),
-  'votes do not tell what is committed': () => {
+  'appends in flight are not bounded': () => plant(Inflights.prototype, 'isFull', { value: () => false }),
+  'vote messages omit the commit index': () => {
     const undo = (['send', 'promise'] as const).map((name) => {
       const original = Outbox.prototype[name]
       return plant(Outbox.prototype, name, {
@@ -119,35 +119,37 @@ const BUGS: Record<string, () => () => void> = {
   },
 }
 
-/** A seed of the weather in which each is most often seen, soon before one that finds it; else any. See {@link optionsOf}. */
-const WEATHER: Record<string, number> = {
-  'what one has received counts for a majority': 6,
+/**
+ * A starting seed for each bug, with the fault profile that exposes it most often. Default 0. See {@link optionsOf}.
+ */
+const START_SEEDS: Record<string, number> = {
+  'one replica receiving an entry counts as a quorum': 6,
   'a vote is not written': 2,
   'a vote is given before it is on disk': 8,
   'reads are granted before the term has committed anything': 9,
   'an entry of an older term is committed by count': 1,
   'several voters change at once': 3,
-  'an emptied replica forgets its vote': 3_493,
-  'whoever has more is emptied for a snapshot': 3_377,
-  'votes do not tell what is committed': 3,
+  'a cleared replica forgets its vote': 3_493,
+  'a replica with a longer log is cleared for a snapshot': 3_377,
+  'vote messages omit the commit index': 3,
   'the commit index is not written': 3,
 }
-/** Seeds within which each is caught; rare ones have more. */
+/** The number of seeds within which a bug must be caught. Rare bugs get more. */
 const TRIES_MAX = 100
-const TRIES_MAX_OF_WEATHER: Record<number, number> = { 8: 900 }
+const TRIES_MAX_BY_START_SEED: Record<number, number> = { 8: 900 }
 
 describe('a planted bug is caught', () => {
   test.each(Object.entries(BUGS))('%s', (name, bug) => {
     const undo = bug()
     try {
       // A TypeError from an outdated plant must not count as catching the bug.
-      expect(String(firstViolation(WEATHER[name] ?? 0))).toMatch(/^(Violation|InvariantError): /)
+      expect(String(firstViolation(START_SEEDS[name] ?? 0))).toMatch(/^(Violation|InvariantError): /)
     } finally {
       undo()
     }
   })
 
-  test('a stale read is seen in what clients see alone', () => {
+  test('a stale read is detected from the client history alone', () => {
     const undo = BUGS['reads are granted without asking a majority']!()
     try {
       expect(`${firstViolation(0, true)}`).toContain('Linearizability')
@@ -157,10 +159,10 @@ describe('a planted bug is caught', () => {
   })
 })
 
-function firstViolation(weather: number, blind = false): unknown {
-  for (let tries = 0; tries < (TRIES_MAX_OF_WEATHER[weather] ?? TRIES_MAX); tries++) {
+function firstViolation(startSeed: number, blind = false): unknown {
+  for (let tries = 0; tries < (TRIES_MAX_BY_START_SEED[startSeed] ?? TRIES_MAX); tries++) {
     try {
-      const group = new RaftWorld({ ...optionsOf(weather + 10 * tries), blind })
+      const group = new RaftWorld({ ...optionsOf(startSeed + 10 * tries), blind })
       group.run(15_000)
       group.calm(group.minority())
       group.converge(30_000)

@@ -29,9 +29,9 @@ describe('a majority', () => {
     ['of three is two', { voters: [1, 2, 3] }, [7, 5, 3], 5],
     ['of four is three', { voters: [1, 2, 3, 4] }, [7, 5, 3, 2], 3],
     ['of five is three', { voters: [1, 2, 3, 4, 5] }, [1, 9, 8, 2, 7], 7],
-    ['of both halves is the lower', { voters: [1, 2, 3], outgoing: [3, 4, 5] }, [9, 9, 1, 4, 5], 4],
+    ['of a joint configuration is the lower of both halves', { voters: [1, 2, 3], outgoing: [3, 4, 5] }, [9, 9, 1, 4, 5], 4],
     ['counts no learners', { voters: [1, 2, 3], learners: [4, 5] }, [1, 1, 1, 9, 9], 1],
-    ['of nobody has reached nothing', {}, [], 0],
+    ['of no voters is at index 0', {}, [], 0],
   ]
   test.each(cases)('%s', (_, state, numbers, agreed) => {
     expect(new Quorum(config(state)).agreed((id) => numbers[id - 1]!)).toBe(agreed)
@@ -70,23 +70,23 @@ describe('a majority', () => {
   })
 })
 
-describe('a change', () => {
+describe('a configuration change', () => {
   const three = { voters: [1, 2, 3] }
   const cases: [string, Partial<ConfState>, ConfigChange, Partial<ConfState>][] = [
-    ['of one voter is made at once', three, change('+4'), { voters: [1, 2, 3, 4] }],
-    ['of learners is made at once', three, change('?4 ?5'), { voters: [1, 2, 3], learners: [4, 5] }],
+    ['of one voter takes one step', three, change('+4'), { voters: [1, 2, 3, 4] }],
+    ['of learners takes one step', three, change('?4 ?5'), { voters: [1, 2, 3], learners: [4, 5] }],
     ['promotes', { voters: [1, 2], learners: [3] }, change('+3'), { voters: [1, 2, 3] }],
     ['demotes', three, change('?2'), { voters: [1, 3], learners: [2] }],
     ['of two voters is joint', three, change('+4 -1'), { voters: [2, 3, 4], outgoing: [1, 2, 3], autoLeave: true }],
-    ['may be joint by wish', three, change('-3', 'explicit'), { voters: [1, 2], outgoing: [1, 2, 3] }],
+    ['is joint on request', three, change('-3', 'explicit'), { voters: [1, 2], outgoing: [1, 2, 3] }],
     [
-      'demotes in two steps where it is joint',
+      'demotes a voter in two steps if it is joint',
       { voters: [1, 2, 3], learners: [4] },
       change('+4 ?1 ?5'),
       { voters: [2, 3, 4], outgoing: [1, 2, 3], learners: [5], learnersNext: [1], autoLeave: true },
     ],
     [
-      'ends what was joint',
+      'leaves a joint configuration',
       { voters: [2, 3, 4], outgoing: [1, 2, 3], learners: [5], learnersNext: [1], autoLeave: true },
       change(''),
       { voters: [2, 3, 4], learners: [1, 5] },
@@ -100,18 +100,18 @@ describe('a change', () => {
 
   const refused: [string, Partial<ConfState>, ConfigChange][] = [
     ['without a voter left', three, change('-1 -2 -3')],
-    ['naming one twice', three, change('+4 ?4')],
-    ['of an id that is none', three, change('+0')],
-    ['to what is', { ...three, learners: [4] }, change('+1 ?4')],
-    ['of nothing', three, change('')],
+    ['naming a replica twice', three, change('+4 ?4')],
+    ['with an invalid id', three, change('+0')],
+    ['that changes nothing', { ...three, learners: [4] }, change('+1 ?4')],
+    ['without members', three, change('')],
     ['within a joint configuration', { voters: [1], outgoing: [2] }, change('+4')],
-    ['removing who is not there', three, change('-9')],
+    ['removing a non-member', three, change('-9')],
   ]
   test.each(refused)('%s is refused', (_, before, by) => {
     expect(new Membership(config(before)).objection(by)).not.toBeNull()
   })
 
-  test('leaves no two majorities apart, before and after, whatever is changed', () => {
+  test('always leaves the old and new majorities overlapping', () => {
     const random = seededRandom(7)
     let membership = new Membership(config({ voters: [1, 2, 3] }))
     for (let step = 0; step < 300; step++) {
@@ -126,7 +126,7 @@ describe('a change', () => {
   })
 })
 
-/** Tries every set of six replicas: two sets that are majorities, one of each configuration, have a member in common. */
+/** Checks over all subsets of six replicas that any majority of `a` intersects any majority of `b`. */
 function majoritiesMeet(a: ConfState, b: ConfState): boolean {
   const sets = Array.from({ length: 64 }, (_, bits) => [1, 2, 3, 4, 5, 6].filter((id) => bits & (1 << (id - 1))))
   const majorities = (state: ConfState) => sets.filter((set) => new Quorum(state).has((id) => set.includes(id)))

@@ -16,11 +16,11 @@ import {
   type SnapshotMeta,
 } from '../../../src/kv/raft/index.ts'
 
-/** Where every group of these tests begins: a state at this index, of this term. */
+/** The index of the initial state of every test group. */
 export const BEGIN_INDEX = 10
 export const BEGIN_TERM = 1
 
-/** The toy state machine: one register, and the history that led to it. Replaced, never changed. */
+/** The toy state machine: one register and the history that led to it. Immutable. */
 export interface App {
   index: number
   term: number
@@ -33,19 +33,19 @@ const NOTHING: App = { index: 0, term: 0, config: NO_CONFIG, value: '', hash: 0 
 
 export type SentMessage = Message & { app?: App }
 
-/** What one Ready wants on disk; a Ready without writes but with messages that wait is a record too. */
+/** The disk writes of one Ready. A Ready that has only `afterPersist` messages also gets a record. */
 export interface WriteRecord {
   entries: readonly Entry[]
   hardState: HardState | null
   install: App | null
-  /** The effects of what was applied before: they are lazy, and ride along. */
+  /** The state applied so far, which is written along with the log. */
   app: App
   compactTo: number
   persisted: Persisted | null
   afterPersist: readonly Message[]
 }
 
-/** What a crash leaves. */
+/** The simulated disk: the state that survives a crash. */
 export class Disk implements LogStorage {
   hardState: HardState = { term: 0, vote: null, commit: 0 }
   app: App = NOTHING
@@ -53,9 +53,9 @@ export class Disk implements LogStorage {
   #baseIndex = 0
   #baseTerm = 0
   #entries: Entry[] = []
-  /** The host's view of what could be sent. */
+  /** Returns the state that a snapshot would contain. */
   current: () => App = () => this.app
-  /** Entries must be read from far away: they are not at hand. */
+  /** Returns true to simulate entries that are temporarily unavailable. */
   cold: () => boolean = () => false
 
   begin(config: ConfState, terms: readonly number[] = []): void {
@@ -84,7 +84,7 @@ export class Disk implements LogStorage {
     if (compactTo > this.#baseIndex) this.#compact(Math.min(compactTo, this.app.index))
   }
 
-  /** The first step of taking a snapshot piece by piece: nothing is left but what was promised in votes. */
+  /** The first step of a streamed snapshot: clears everything except the term and vote. */
   empty({ index, term }: { index: number; term: number }): void {
     this.emptiedFor = { index, term }
     this.#entries = []
@@ -94,7 +94,7 @@ export class Disk implements LogStorage {
     this.hardState = { ...this.hardState, commit: 0 }
   }
 
-  /** The last step: the state is whole. */
+  /** The last step of a streamed snapshot: stores the complete state. */
   fill(app: App): void {
     this.emptiedFor = null
     this.#baseIndex = app.index
@@ -111,7 +111,7 @@ export class Disk implements LogStorage {
     return this.#baseIndex + this.#entries.length
   }
 
-  /** Indexes of the changes of the group. */
+  /** Returns the indexes of the configuration entries. */
   changes(): number[] {
     return this.#entries.flatMap(({ type, index }) => (type === 'config' ? [index] : []))
   }
@@ -152,21 +152,21 @@ export interface HostOptions {
   random: Random
   limits: Partial<RaftLimits>
   send: (message: SentMessage) => void
-  /** Sees every Ready before it is performed. */
+  /** Called for every Ready before it is performed. */
   observe: (ready: Ready, host: Host) => void
-  /** A leader knows that all up to here is committed, by majorities of this configuration. */
+  /** Called when a leader commits up to `upTo` under this configuration. */
   commits?: (upTo: number, config: ConfState) => void
-  /** A write was queued. */
+  /** Called when a write is queued. */
   wrote: (host: Host) => void
 }
 
-/** The life of one replica from its start to its crash: it performs what the node wants, in the order of Ready. */
+/** The test driver of one replica, from start to crash. It performs each Ready's effects in order. */
 export class Host {
   readonly id: ReplicaId
   readonly disk: Disk
   readonly node: RaftNode
   app: App
-  /** Under way, in the order in which they reach the disk. */
+  /** The writes in flight, in the order in which they reach the disk. */
   readonly queue: WriteRecord[] = []
   alive = true
   compactTo = 0
@@ -204,7 +204,9 @@ export class Host {
     }
   }
 
-  /** The oldest write reaches the disk, and what waited for it is sent. The report of it is the caller's to give. */
+  /**
+   * Completes the oldest write and sends the messages that waited for it. The caller must deliver the returned report.
+   */
   finishWrite(): Persisted | null {
     const record = this.queue.shift()!
     this.disk.write(record)
@@ -212,13 +214,13 @@ export class Host {
     return record.persisted
   }
 
-  /** As if a lazy write of the state, and of where the log begins, had just come to its end. */
+  /** Simulates a completed write of the applied state and a log compaction up to `index`. */
   compactNow(index: number): void {
     const nothing = { entries: [], hardState: null, install: null, persisted: null, afterPersist: [] }
     this.disk.write({ ...nothing, app: this.app, compactTo: index })
   }
 
-  /** Only the first `survivors` of the writes under way reached the disk. */
+  /** Crashes the replica. Only the first `survivors` writes in flight reach the disk. */
   crash(survivors: number): void {
     this.alive = false
     for (const record of this.queue.splice(0).slice(0, survivors)) this.disk.write(record)
@@ -263,7 +265,7 @@ export class Host {
   }
 
   #appAt(meta: SnapshotMeta): App {
-    if (this.app.index !== meta.index) throw new Error('The snapshot is not of the state of now')
+    if (this.app.index !== meta.index) throw new Error('The snapshot does not match the current state')
     return this.app
   }
 }

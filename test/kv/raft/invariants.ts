@@ -1,12 +1,12 @@
 import type { ConfState, Entry, HardState, Ready, ReplicaId, Role } from '../../../src/kv/raft/index.ts'
 import { BEGIN_INDEX, type Disk, type Host, type SentMessage, textOf } from './host.ts'
 
-/** A broken promise: what a simulation must never see. */
+/** Thrown when a simulation violates an invariant. */
 export class Violation extends Error {
   override name = 'Violation'
 }
 
-/** The log of one life of a replica, as its Readys tell it. */
+/** A replica's log since its last start, reconstructed from its Readys. */
 interface Mirror {
   role: Role
   term: number
@@ -16,27 +16,27 @@ interface Mirror {
 }
 
 /**
- * Watches every Ready, message and write of all replicas, and throws at the first that breaks one of Raft's properties.
- * Names as in the paper's figure 3, and in the list of invariants of this project.
+ * Checks every Ready, message and write of all replicas, and throws at the first violation of a Raft property. The
+ * properties are named as in figure 3 of the Raft paper.
  */
 export class Invariants {
   readonly #leaders = new Map<number, ReplicaId>()
   readonly #votes = new Map<string, ReplicaId>()
-  /** Of each (index, term): what it holds and what is before it. */
+  /** The content and preceding term of each (index, term). */
   readonly #entries = new Map<string, string>()
-  /** By which configuration entries were committed that nobody has handed out yet. */
+  /** The configurations under which entries were committed that no Ready has returned yet. */
   #committedBy: { upTo: number; config: ConfState }[] = []
-  /** What was committed, by index, and the state after it. */
+  /** The committed entries, by index. */
   readonly #committed: { term: number; text: string; inTerm: number }[] = []
   readonly #hashes = new Map<number, number>()
-  /** Who was given each entry. */
+  /** The replicas that have received each entry. */
   readonly #received = new Map<string, Set<ReplicaId>>()
   readonly #mirrors = new Map<ReplicaId, Mirror>()
   readonly #disks: ReadonlyMap<ReplicaId, Disk>
 
   readonly #inflightMax: number
 
-  /** @param inflightMax entries under way to one replica: what the bounds in bytes allow */
+  /** @param inflightMax the most entries in flight to one replica that the byte limits allow */
   constructor(disks: ReadonlyMap<ReplicaId, Disk>, inflightMax: number) {
     this.#disks = disks
     this.#inflightMax = inflightMax
@@ -58,7 +58,7 @@ export class Invariants {
     this.#mirrors.set(host.id, { role: 'follower', term: disk.hardState.term, first, last: disk.lastIndex(), terms })
   }
 
-  /** Before any replica hands them out: whoever leads knows first. */
+  /** Records a leader's commit, before any replica returns those entries in a Ready. */
   commits(upTo: number, config: ConfState): void {
     if (upTo > (this.#committedBy.at(-1)?.upTo ?? this.committedIndex)) this.#committedBy.push({ upTo, config })
   }
@@ -81,7 +81,7 @@ export class Invariants {
     for (const entry of ready.committed) this.#checkCommitted(entry, host)
   }
 
-  /** The state after what was handed out. */
+  /** Checks that a replica's applied state equals that of other replicas at the same index. */
   checkState(host: Host): void {
     const { index, hash } = host.app
     const known = this.#hashes.get(index)
@@ -89,7 +89,7 @@ export class Invariants {
     else if (known !== hash) throw new Violation(`State machine safety: n${host.id} differs at ${index}`)
   }
 
-  /** What a replica believes to be on its disk is there; what is sent and not answered is bounded. */
+  /** Checks that entries reported as persisted are on disk, and that in-flight appends are bounded. */
   checkBeliefs(host: Host): void {
     const { persisted } = host.node.status()
     const term = this.#mirrors.get(host.id)!.terms.get(persisted)
@@ -98,7 +98,7 @@ export class Invariants {
     }
     for (const { id, state, match, next } of host.node.peers()) {
       if (state === 'replicate' && next - 1 - match > this.#inflightMax) {
-        throw new Violation(`Bounds: n${host.id} has ${next - 1 - match} entries under way to n${id}`)
+        throw new Violation(`Bounds: n${host.id} has ${next - 1 - match} entries in flight to n${id}`)
       }
     }
   }
@@ -117,7 +117,7 @@ export class Invariants {
     const disk = this.#disks.get(id)!
     const last = disk.changes().at(-2) ?? 0
     if (Math.max(after.commit, disk.app.index) < last) {
-      throw new Violation(`Changes come one by one: n${id} has another one on disk, and not that ${last} was committed`)
+      throw new Violation(`One change at a time: n${id} persisted another change without persisting that ${last} was committed`)
     }
   }
 
@@ -146,7 +146,7 @@ export class Invariants {
     mirror.last = entries.at(-1)!.index
   }
 
-  /** Received is in the memory of a majority, of both halves of the configuration. */
+  /** Checks that an entry reported as received is in the memory of a majority of each half of the configuration. */
   #checkReceived(index: number, { id: leader, node }: Host): void {
     const key = `${index}/${this.#mirrors.get(leader)!.terms.get(index)}`
     const { voters, outgoing } = node.status().config
@@ -195,7 +195,7 @@ export class Invariants {
     }
   }
 
-  /** Committed is durable: on the disks of a majority, in both halves of the configuration. */
+  /** Checks that a committed entry is on the disks of a majority of each half of the configuration. */
   #checkDurable(entry: Entry, config: ConfState): void {
     for (const half of [config.voters, config.outgoing]) {
       const holders = half.filter((id) => holds(this.#disks.get(id)!, entry))
@@ -205,7 +205,9 @@ export class Invariants {
     }
   }
 
-  /** Leader completeness, seen from before: nobody without the entry could be elected by what is on the disks. */
+  /**
+   * Checks leader completeness in advance: given the disks' contents, no replica without the entry could be elected.
+   */
   #checkFinal(entry: Entry, { voters, outgoing }: ConfState): void {
     for (const id of new Set([...voters, ...outgoing])) {
       const disk = this.#disks.get(id)!

@@ -43,21 +43,21 @@ describe('options', () => {
     expect(() => new RaftNode({ ...optionsFor(disk), limits })).toThrow(message)
   })
 
-  test('a log that lacks what was committed stops the process', () => {
+  test('a log that lacks committed entries fails an assertion', () => {
     const disk = new Disk()
     disk.begin(CONFIG, [1])
     disk.hardState = { term: 1, vote: null, commit: BEGIN_INDEX + 2 }
     expect(() => new RaftNode(optionsFor(disk))).toThrow(InvariantError)
   })
 
-  test('a group does not begin at index 0', () => {
+  test('a group cannot start at index 0', () => {
     const disk = new Disk()
     disk.app = { ...disk.app, config: CONFIG }
     expect(() => new RaftNode(optionsFor(disk))).toThrow('above 0')
   })
 })
 
-describe('what is committed and not handed out', () => {
+describe('committed entries that are not applied yet', () => {
   function behind(limits: Partial<RaftLimits> = {}): { node: RaftNode; disk: Disk } {
     const disk = new Disk()
     disk.begin(CONFIG, [1, 1])
@@ -66,21 +66,21 @@ describe('what is committed and not handed out', () => {
     return { node: new RaftNode({ ...optionsFor(disk), limits }), disk }
   }
 
-  test('is waited for without a circle where it is not at hand', () => {
+  test('cause no busy loop while the storage cannot return them', () => {
     const { node, disk } = behind()
     expect(node.ready()).toMatchObject({ committed: [], more: false })
     disk.cold = () => false
     expect(node.ready().committed).toHaveLength(2)
   })
 
-  test('comes in portions', () => {
+  test('are returned in bounded portions', () => {
     const { node, disk } = behind({ committedBytesMax: 1 })
     disk.cold = () => false
     expect(node.ready()).toMatchObject({ committed: [{ index: BEGIN_INDEX + 1 }], more: true })
     expect(node.ready()).toMatchObject({ committed: [{ index: BEGIN_INDEX + 2 }], more: false })
   })
 
-  test('may change who votes: nobody campaigns before', () => {
+  test('prevent a campaign, because they may change the voters', () => {
     const { node, disk } = behind()
     node.step({ type: 'campaign' })
     expect(node.status().role).toBe('follower')
@@ -91,7 +91,7 @@ describe('what is committed and not handed out', () => {
   })
 })
 
-test('who is to take over does so, also where news of what is committed came with that word', () => {
+test('a transfer target campaigns even if a new commit index arrives together with timeout-now', () => {
   const { node } = follower()
   receive(node, { type: 'heartbeat', commit: 12, round: 0, quiesce: false })
   receive(node, { type: 'timeout-now' })
@@ -104,7 +104,7 @@ test('who is to take over does so, also where news of what is committed came wit
   ])
 })
 
-test('a snapshot is wanted where it brings what the log lacks, and its leader is not of the past', () => {
+test('a snapshot is wanted if the log lacks its last entry and its term is not stale', () => {
   const { node } = follower()
   const snapshot = (index: number, term: number) => ({ index, term, config: CONFIG })
   expect(node.wants(snapshot(20, 1), 1)).toBe(true)
@@ -114,7 +114,7 @@ test('a snapshot is wanted where it brings what the log lacks, and its leader is
   expect(node.wants(snapshot(BEGIN_INDEX, 9), 9)).toBe(false)
 })
 
-test('an emptied replica wants nothing older than what it was emptied for', () => {
+test('a cleared replica wants no snapshot older than the one it was cleared for', () => {
   const disk = new Disk()
   disk.begin(CONFIG, [1, 1])
   disk.empty({ index: 20, term: 1 })
@@ -128,7 +128,7 @@ test('an emptied replica wants nothing older than what it was emptied for', () =
   expect(node.ready().snapshot).toEqual(snapshot(20))
 })
 
-test('whoever has more than what is committed does not sleep', () => {
+test('a follower with uncommitted entries does not quiesce', () => {
   const { node } = follower()
   receive(node, { type: 'heartbeat', commit: 11, round: 0, quiesce: true })
   expect(node.quiescent).toBe(false)
@@ -136,7 +136,7 @@ test('whoever has more than what is committed does not sleep', () => {
   expect(node.quiescent).toBe(true)
 })
 
-test('a term that has a leader has no vote for anybody else', () => {
+test('a replica that knows the leader of its term grants no other vote', () => {
   const { node } = follower()
   receive(node, { type: 'heartbeat', term: 5, commit: 10, round: 0, quiesce: false })
   const ask = { type: 'vote-request', pre: false, transfer: true, lastIndex: 99, lastTerm: 5, commit: 0, commitTerm: 0 }
@@ -146,7 +146,7 @@ test('a term that has a leader has no vote for anybody else', () => {
   expect(node.ready().afterPersist).toMatchObject([{ type: 'vote-answer', granted: true }])
 })
 
-test('the oldest write under way is as old as it is, whatever else is finished', () => {
+test('the age of the oldest pending write is independent of other completions', () => {
   const writes = new Writes()
   writes.started(1)
   writes.tick()
@@ -162,7 +162,7 @@ test('the oldest write under way is as old as it is, whatever else is finished',
   expect(writes.oldestTicks).toBe(0)
 })
 
-test('the hard state is what was handed out last', () => {
+test('hardState is the one last returned in a Ready', () => {
   const { node } = follower()
   receive(node, { type: 'heartbeat', term: 5, commit: 10, round: 0, quiesce: false })
   expect(node.hardState.term).toBe(1)
@@ -170,14 +170,14 @@ test('the hard state is what was handed out last', () => {
   expect(node.hardState).toEqual({ term: 5, vote: null, commit: BEGIN_INDEX })
 })
 
-describe('from the wire', () => {
+describe('network input', () => {
   const append = { type: 'append', previousIndex: 12, previousTerm: 1, commit: 10 }
   test.each([
     ['entries with a gap', { ...append, entries: [entry(13, 1, 'a'), entry(15, 1, 'b')] }],
-    ['entries out of place', { ...append, entries: [entry(14, 1, 'a')] }],
-    ['entries whose terms go down', { ...append, term: 2, entries: [entry(13, 2, 'a'), entry(14, 1, 'b')] }],
-    ['entries of a term to come', { ...append, entries: [entry(13, 9, 'a')] }],
-    ['a message for somebody else', { ...append, to: 3, entries: [entry(13, 1, 'a')] }],
+    ['entries at the wrong index', { ...append, entries: [entry(14, 1, 'a')] }],
+    ['entries with decreasing terms', { ...append, term: 2, entries: [entry(13, 2, 'a'), entry(14, 1, 'b')] }],
+    ['entries of a future term', { ...append, entries: [entry(13, 9, 'a')] }],
+    ['a message for another replica', { ...append, to: 3, entries: [entry(13, 1, 'a')] }],
     ['a message of an unknown type', { type: 'from-the-future' }],
   ])('%s change nothing', (_, message) => {
     const { node } = follower()
@@ -186,7 +186,7 @@ describe('from the wire', () => {
     expect(node.status().lastIndex).toBe(12)
   })
 
-  test('an append commits no more than it shows to agree: what is behind may be of a leader that is gone', () => {
+  test('an append commits only up to the entries it matches, because later ones may be from a deposed leader', () => {
     const { node } = follower()
     receive(node, {
       ...append,
@@ -198,13 +198,13 @@ describe('from the wire', () => {
     expect(node.status()).toMatchObject({ commit: 11, lastIndex: 12 })
   })
 
-  test('a heartbeat cannot commit what the log does not have', () => {
+  test('a heartbeat cannot commit entries that the log lacks', () => {
     const { node } = follower()
     receive(node, { type: 'heartbeat', commit: 99, round: 0, quiesce: false })
     expect(node.status().commit).toBe(BEGIN_INDEX)
   })
 
-  test('a leader that would replace what is committed breaks a promise of Raft: the process stops', () => {
+  test('an append that would replace committed entries fails an assertion', () => {
     const { node } = follower()
     receive(node, { type: 'append', previousIndex: 12, previousTerm: 1, commit: 12, entries: [] })
     node.ready()
@@ -224,10 +224,10 @@ test('the same seed gives the same run', () => {
   expect(digest()).toBe(digest())
 })
 
-describe('news of the commit index alone', () => {
+describe('the commit index broadcast', () => {
   const NEXT = BEGIN_INDEX + 4
 
-  /** Leads term 2; both others follow, and have its first entry. */
+  /** Creates the leader of term 2, whose two followers have its first entry. */
   function leading() {
     const { node, disk } = follower()
     const land = () => {
@@ -254,7 +254,7 @@ describe('news of the commit index alone', () => {
     return { node, land }
   }
 
-  test('is kept where the host says so, and told when it asks again', () => {
+  test('can be deferred, and is sent by the next call without the flag', () => {
     const { node } = leading()
     expect(node.hasNews).toBe(true)
     expect(node.ready(true)).toMatchObject({ committed: [{ index: NEXT }], messages: [] })
@@ -263,7 +263,7 @@ describe('news of the commit index alone', () => {
     expect(node.hasNews).toBe(false)
   })
 
-  test('goes with the next entries', () => {
+  test('is carried by the next entries', () => {
     const { node, land } = leading()
     node.step({ type: 'propose', data: new Uint8Array(1), context: 2 })
     const told = [2, 3].map((to) => ({ type: 'append', to, commit: NEXT, entries: [{ index: NEXT + 1 }] }))

@@ -1,6 +1,6 @@
 import { Violation } from './invariants.ts'
 
-/** One call on the register, by the order of events: `end` is Infinity where the caller never heard what became of it. */
+/** One call on the register. `start` and `end` are event numbers; `end` is Infinity if the outcome is unknown. */
 export interface Call {
   kind: 'write' | 'read'
   value: string
@@ -16,13 +16,13 @@ interface Zone {
 }
 
 /**
- * What clients saw of one register, and whether one order of it explains all: knows nothing of logs, terms or indexes.
+ * Checks the client history of one register for linearizability, without knowledge of logs, terms or indexes.
  *
- * Every write has its own value, so the calls of one value (its write, and the reads that gave it) must stand together
- * in that order. Where they cannot have been all at one moment they fill a zone, in which no other value may have been.
+ * Every write has a unique value, so a write and the reads that returned it must be adjacent in the linearization. If
+ * those calls cannot all have happened at one instant, they span a zone in which the register can have had no other
+ * value.
  *
- * Source: Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 26(4), 1997, section 4: with a write known for
- * each read, zones decide it.
+ * Source: Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 26(4), 1997, section 4.
  */
 export class RegisterHistory {
   readonly #calls = new Map<number, Call>()
@@ -40,14 +40,14 @@ export class RegisterHistory {
     if (value !== undefined) call.value = value
   }
 
-  /** It is certain that it did not happen. */
+  /** Records that a write definitely did not happen. */
   refused(context: number): void {
     const call = this.#calls.get(context)
     this.#calls.delete(context)
     if (call?.kind === 'write') this.#refused.add(call.value)
   }
 
-  /** How many reads were answered. */
+  /** Checks the history. Returns the number of completed reads. */
   check(initial: string): number {
     const calls = [...this.#calls.values()].filter(({ kind, end }) => kind === 'write' || end < Infinity)
     for (const { value } of calls) {
@@ -69,7 +69,10 @@ export function checkRegister(calls: readonly Call[]): void {
   }
 }
 
-/** In a forward zone nothing else fits: not the beginning of another one, nor the whole of a backward zone. */
+/**
+ * Whether `next` conflicts with a forward zone, which may contain neither the start of another forward zone nor a whole
+ * backward zone.
+ */
 function overlaps(forward: Zone, next: Zone): boolean {
   return isForward(next) ? from(next) < to(forward) : to(next) < to(forward)
 }
@@ -89,7 +92,7 @@ function zonesOf(calls: readonly Call[]): Zone[] {
       zone.lastStart = Math.max(zone.lastStart, start)
     }
   }
-  // A write without an end that nobody has read need not have happened.
+  // An unacknowledged write that was never read need not have happened.
   return [...zones.values()].filter(({ firstEnd }) => firstEnd < Number.POSITIVE_INFINITY)
 }
 

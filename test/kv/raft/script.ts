@@ -13,12 +13,15 @@ import type {
 import { NO_CONFIG } from '../../../src/kv/raft/index.ts'
 import { Disk, Host, type SentMessage, textOf } from './host.ts'
 
-/** Draws the lowest number always: every election timeout is electionTicks, every suspicion's is suspectTicksMin. */
+/**
+ * A random source that always returns 0, so every election timeout is `electionTicks`, or `suspectTicksMin` under
+ * suspicion.
+ */
 const LOWEST = { float: () => 0, below: () => 0 }
 const LIMITS: Partial<RaftLimits> = { electionTicks: 10, heartbeatTicks: 3, quiesceTicks: 0, suspectTicksMin: 2 }
 
 /**
- * A group whose every step is a command. Disks are fast unless told to be slow; messages wait until they are delivered.
+ * A Raft group driven by script commands. Disks are instant unless made slow, and messages are queued until delivered.
  */
 export class ScriptedGroup {
   readonly #hosts = new Map<ReplicaId, Host>()
@@ -172,7 +175,7 @@ export class ScriptedGroup {
     this.#say('ok')
   }
 
-  /** What its disk holds, before it is started: the terms of its entries. */
+  /** Sets the contents of a replica's disk before it starts, given the terms of its entries. */
   #disk(id: ReplicaId, options: Record<string, string>): void {
     const disk = this.#disks.get(id)!
     disk.begin(this.#config, (options.terms ?? '').split(',').filter(Boolean).map(Number))
@@ -202,7 +205,7 @@ export class ScriptedGroup {
     this.#reports.set(id, [])
   }
 
-  /** The first that fits comes after all others, or once more after them. */
+  /** Moves the first matching message to the end of the queue, or with `again` appends a duplicate. */
   #reorder(words: readonly string[], again: boolean): void {
     const at = this.#messages.findIndex((message) => matches(message, words))
     this.#messages.push(again ? this.#messages[at]! : this.#messages.splice(at, 1)[0]!)
@@ -264,12 +267,12 @@ export class ScriptedGroup {
     }
   }
 
-  /** Delivers everything, and tells only what came of it. */
+  /** Delivers all messages, and prints only the results. */
   #settle(): void {
     this.#deliver([], 10_000, false)
   }
 
-  /** Ticks with messages delivered at once, as on a good day. */
+  /** Runs ticks, delivering all messages immediately. */
   #runTicks(ids: ReplicaId[], count: number): void {
     for (let at = 0; at < count; at++) {
       this.#tick(ids, 1)
@@ -277,7 +280,7 @@ export class ScriptedGroup {
     }
   }
 
-  /** The usual beginning, without its details. */
+  /** Elects a replica without printing the details. */
   #elect(id: ReplicaId): void {
     this.#step(id, { type: 'campaign' })
     this.#settle()
@@ -321,7 +324,7 @@ function parse(command: string): { name: string; words: string[]; options: Recor
   return { name, words: rest.filter((word) => !word.includes('=')), options: Object.fromEntries(pairs) }
 }
 
-/** Words name a way (`n1>n2`), an end (`n1>` or `>n2`), or a type; all must fit. */
+/** Whether a message matches all filters: a direction (`n1>n2`), one end (`n1>` or `>n2`), or a message type. */
 function matches(message: Message, words: readonly string[]): boolean {
   return words.every((word) => {
     if (!word.includes('>')) return message.type === word
@@ -330,7 +333,10 @@ function matches(message: Message, words: readonly string[]): boolean {
   })
 }
 
-/** `+n4` adds a voter, `?n4` a learner, `-n4` removes; none leaves the joint configuration. */
+/**
+ * Parses a change: `+n4` adds a voter, `?n4` adds a learner, `-n4` removes. An empty list leaves the joint
+ * configuration.
+ */
 function changeOf(words: readonly string[]): { change: ConfigChange } {
   const types = { '+': 'add-voter', '?': 'add-learner', '-': 'remove' } as const
   const members: MemberChange[] = []

@@ -5,7 +5,7 @@ import { optionsOf, RaftWorld } from './simulation.ts'
 const SEEDS = seeds(200)
 const counts: Record<string, number> = {}
 
-test.each(SEEDS)('nothing that Raft promises is broken, and a healed group goes on, seed %i', (seed) => {
+test.each(SEEDS)('no Raft invariant is violated, and a healed group makes progress, seed %i', (seed) => {
   const group = new RaftWorld(optionsOf(seed))
   group.run(15_000)
   group.calm(group.minority())
@@ -14,7 +14,7 @@ test.each(SEEDS)('nothing that Raft promises is broken, and a healed group goes 
   for (const [name, count] of Object.entries(group.counts)) counts[name] = (counts[name] ?? 0) + count
 })
 
-/** A world in which nothing happens proves nothing: how often each must have been, in 100 seeds. */
+/** The minimum count of each event per 100 seeds, to prove that the simulation exercises it. */
 const LEAST = {
   acknowledged: 5_000,
   reads: 1_000,

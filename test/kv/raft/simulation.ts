@@ -18,7 +18,7 @@ import { RegisterHistory } from './register.ts'
 export interface RaftWorldOptions {
   seed: number
   voters: number
-  /** Replicas beside them, which join and leave. */
+  /** Additional replicas that join and leave. */
   spares: number
   lossPercent: number
   duplicatePercent: number
@@ -27,33 +27,33 @@ export interface RaftWorldOptions {
   crashMs: number
   partitionMs: number
   slowDiskMs: number
-  /** Of reports of finished writes: they come when others have come. */
+  /** Percentage of write completions that are delayed and reordered. */
   lateReportPercent: number
   pauseMs: number
-  /** Of granted votes and accepted appends, as they are sent: their sender dies soon after. */
+  /** Percentage of granted votes and accepted appends whose sender crashes soon after. */
   lastWordsPercent: number
-  /** Of leaders: they die as soon as some of their first messages are out. */
+  /** Percentage of leaders that crash after sending some of their first messages. */
   diesYoungPercent: number
   changeMs: number
   transferMs: number
   suspectMs: number
   requestMs: number
-  /** Of requests: the log is made as short as it may be. */
+  /** Percentage of requests that trigger a full log compaction. */
   compactPercent: number
-  /** Of snapshots: they come piece by piece into an emptied replica, which may die of it. */
+  /** Percentage of snapshots that are streamed into a cleared replica, which may crash meanwhile. */
   piecesPercent: number
-  /** Of reads of entries: they are not at hand. */
+  /** Percentage of log reads that find the entries unavailable. */
   coldPercent: number
-  /** Of every second entry somebody waits only until a majority has received it. */
+  /** Whether every second proposal wants an early acknowledgement. */
   early?: boolean
-  /** Looks at nothing but what clients see. */
+  /** Whether to check only the client-visible history. */
   blind?: boolean
   limits: Partial<RaftLimits>
 }
 
 const TICK_MS = 100
 
-/** A group of replicas on a bad day: every message late, lost, doubled, overtaken; disks slow; processes that die. */
+/** Simulates a Raft group with delayed, lost, duplicated and reordered messages, slow disks and crashes. */
 export class RaftWorld {
   readonly world: World
   readonly invariants: Invariants
@@ -64,16 +64,16 @@ export class RaftWorld {
   readonly #random: Random
   readonly #slow = new Set<ReplicaId>()
   readonly #writing = new Set<Host>()
-  /** What comes to processes that stand still. */
+  /** The inputs queued for paused processes. */
   readonly #paused = new Map<Host, Input[]>()
   readonly #requests = new Map<number, { kind: 'write' | 'read'; floor: number }>()
-  /** They are being given a snapshot piece by piece. */
+  /** The disks that are receiving a streamed snapshot. */
   readonly #filling = new Set<Disk>()
   readonly #history = new RegisterHistory()
   readonly #writes = new Map<string, number>()
   readonly #reads = new Map<Host, { context: number; index: number; floor: number }[]>()
   #context = 0
-  /** What a linearizable read that begins now must see at least. */
+  /** The lowest index that a linearizable read starting now may return. */
   #floor = 0
   #calm = false
   readonly #dead = new Set<ReplicaId>()
@@ -117,7 +117,9 @@ export class RaftWorld {
     if (this.#failure !== null) throw this.#failure
   }
 
-  /** As many as may die for good; nobody where the group changes, since what is under way may need everybody. */
+  /**
+   * Returns as many replicas as may die permanently. None during a configuration change, which may need all of them.
+   */
   minority(): ReplicaId[] {
     const { voters, changeMs } = this.#options
     if (changeMs > 0) return []
@@ -125,7 +127,7 @@ export class RaftWorld {
     return ids.slice(0, this.#random.below(((voters - 1) >> 1) + 1))
   }
 
-  /** Nothing bad happens from now on, but that `dead` stay dead. */
+  /** Stops all faults. The replicas in `dead` stay down. */
   calm(dead: readonly ReplicaId[] = []): void {
     for (const id of dead) {
       const host = this.hosts.get(id)
@@ -141,7 +143,7 @@ export class RaftWorld {
     this.#filling.clear()
   }
 
-  /** A healed group makes progress, and all its members get to the same state, within `maxMs`. */
+  /** Checks that the healed group makes progress and all members reach the same state within `maxMs`. */
   converge(maxMs: number): void {
     const endMs = this.world.elapsedMs + maxMs
     const mark = `calm-${this.#context}`
@@ -159,7 +161,7 @@ export class RaftWorld {
     }
   }
 
-  /** Of the highest term. */
+  /** Returns the leader with the highest term. */
   leader(): Host | null {
     let best: Host | null = null
     for (const host of this.hosts.values()) {
@@ -203,7 +205,7 @@ export class RaftWorld {
     this.#tickLater(host)
   }
 
-  /** A host that sleeps is not ticked. */
+  /** Schedules the next tick. A quiesced replica gets none. */
   #tickLater(host: Host): void {
     this.world.clock.after(TICK_MS * (0.9 + this.#random.float() * 0.2), () => {
       if (!host.alive) return
@@ -244,7 +246,7 @@ export class RaftWorld {
       if (context === undefined) continue
       this.#count('acknowledged')
       const { floor } = this.#requests.get(context)!
-      if (index <= floor && !this.#options.blind) throw new Violation(`Write ${index} comes before ${floor}, which was`)
+      if (index <= floor && !this.#options.blind) throw new Violation(`Write ${index} is ordered before the already acknowledged index ${floor}`)
       this.#history.end(context)
       this.#floor = Math.max(this.#floor, index)
     }
@@ -270,7 +272,7 @@ export class RaftWorld {
     this.#crashSoon(host, 60)
   }
 
-  /** Reads that were granted are answered as soon as the state is new enough; it is checked that it is. */
+  /** Serves granted reads once their index is applied, and checks that they are not stale. */
   #serve(host: Host): void {
     const waiting = this.#reads.get(host)!
     if (waiting.length === 0) return
@@ -298,7 +300,7 @@ export class RaftWorld {
     else this.world.network.send(`n${message.from}`, `n${message.to}`, message)
   }
 
-  /** Snapshots take their time, and the sender is told how it went. */
+  /** Delivers a snapshot after a delay, and reports the result to the sender. */
   #sendSnapshot(message: SentMessage): void {
     const sender = this.hosts.get(message.from)!
     const arrived = this.#calm || this.#random.float() < 0.7
@@ -312,7 +314,10 @@ export class RaftWorld {
     })
   }
 
-  /** The replica is down from the first piece to the last; where the last never comes it begins again with nothing. */
+  /**
+   * Streams a snapshot into a replica, which is down meanwhile. If the stream is interrupted, the replica restarts
+   * empty.
+   */
   #takePieces(host: Host, message: SentMessage, report: (whole: boolean) => void): void {
     if (message.type !== 'snapshot') return
     const { snapshot, term, app } = message
@@ -334,7 +339,7 @@ export class RaftWorld {
     const host = this.hosts.get(id)
     if (host === undefined) return
     this.#step(host, { type: 'message', message })
-    // Who learns what is committed has no words for it, but may die of it all the same.
+    // A commit-only append gets no response, but may still trigger a crash.
     if (message.type === 'append' && message.answer === 'none') this.#mayDie(host, this.#options.lastWordsPercent / 20)
   }
 
@@ -351,7 +356,7 @@ export class RaftWorld {
     })
   }
 
-  /** The report may be late, and be overtaken by another's. */
+  /** Completes a write. Its report may be delayed and reordered. */
   #finishWrite(host: Host): void {
     const before = host.disk.hardState
     const persisted = host.finishWrite()
@@ -370,7 +375,7 @@ export class RaftWorld {
     }
   }
 
-  /** A promise is best tested by the death of who gave it. */
+  /** May crash the sender of a vote or acknowledgement, to test that it was durable. */
   #lastWords(message: SentMessage): void {
     const grave = (message.type === 'vote-answer' && message.granted) || message.type === 'vote-request'
     const light = message.type === 'append-answer' && message.accepted
@@ -389,7 +394,7 @@ export class RaftWorld {
     })
   }
 
-  /** What the others notice when a process, not a machine, has died. */
+  /** Simulates the connection resets that peers see when a process dies but its machine stays up. */
   #resetConnections(id: ReplicaId): void {
     for (const other of [...this.hosts.values()]) {
       this.world.clock.after(this.#random.float() * 30, () => {
@@ -399,7 +404,7 @@ export class RaftWorld {
     }
   }
 
-  /** The process stands still, and then finds all at once what has come meanwhile, behind a request. */
+  /** Pauses a process. When it resumes it gets a request, followed by all queued inputs. */
   #pause(): void {
     const host = this.#random.below(2) === 0 ? this.leader() : this.#any()
     if (host === null || this.#paused.has(host)) return
@@ -431,7 +436,7 @@ export class RaftWorld {
     this.#reads.delete(host)
   }
 
-  /** In two halves, one replica alone, or some ways in one direction only. */
+  /** Partitions the network: into two halves, isolating one replica, or cutting some links in one direction. */
   #partition(): void {
     const { network } = this.world
     const names = [...this.disks.keys()].map((id) => `n${id}`)
@@ -460,7 +465,7 @@ export class RaftWorld {
     this.world.clock.after(this.#random.float() * 5_000, () => this.#slow.delete(victim.id))
   }
 
-  /** Up to three members at once, most often by way of a learner or not at all. */
+  /** Proposes a random change of up to three members. */
   #change(): void {
     const leader = this.leader()
     if (leader === null) return
@@ -496,7 +501,7 @@ export class RaftWorld {
     else this.#step(host, { type: 'suspect', id: host.node.status().leader ?? id })
   }
 
-  /** Of anybody who believes to lead, or of anybody at all. A burst now and then, and a pause. */
+  /** Sends requests to a presumed leader or to any replica, with occasional bursts and pauses. */
   #request(): void {
     const believers = [...this.hosts.values()].filter(({ node }) => node.status().role === 'leader')
     const host = believers[this.#random.below(believers.length + 1)] ?? this.#any()
@@ -562,9 +567,9 @@ const STORM: Omit<RaftWorldOptions, 'seed' | 'limits'> = {
   coldPercent: 5,
 }
 
-/** Days on which one thing goes wrong all the time; every tenth seed has one of each. */
-const WEATHERS: Record<number, Partial<RaftWorldOptions>> = {
-  // Leaders die before all have their entries: the paper's figure 8.
+/** Fault profiles that each stress one kind of fault, selected by the last digit of the seed. */
+const FAULT_PROFILES: Record<number, Partial<RaftWorldOptions>> = {
+  // Leaders crash before their entries are fully replicated (Raft paper, figure 8).
   1: {
     lossPercent: 10,
     delayMsMax: 40,
@@ -577,15 +582,15 @@ const WEATHERS: Record<number, Partial<RaftWorldOptions>> = {
     spares: 0,
     lastWordsPercent: 0,
   },
-  // Votes and answers are last words.
+  // Replicas crash right after voting or acknowledging.
   2: { lastWordsPercent: 30, changeMs: 0, spares: 0, crashMs: 0 },
-  // Members come and go.
+  // Frequent membership changes.
   3: { changeMs: 150, crashMs: 3_000, voters: 3, spares: 3 },
-  // Disks hang, and what they report is old.
+  // Disks stall, and their completions are stale.
   4: { early: true, coldPercent: 50, slowDiskMs: 400, lateReportPercent: 60, voters: 3, spares: 0, suspectMs: 200 },
-  // Nothing happens for long: the group sleeps.
+  // Long idle periods, so that the group quiesces.
   5: { requestMs: 2_500, changeMs: 8_000, partitionMs: 6_000, crashMs: 5_000, suspectMs: 4_000, pauseMs: 0 },
-  // Nothing bad but a bad network.
+  // Only network faults.
   6: {
     early: true,
     crashMs: 0,
@@ -596,7 +601,7 @@ const WEATHERS: Record<number, Partial<RaftWorldOptions>> = {
     lossPercent: 20,
     delayMsMax: 300,
   },
-  // Logs are short, and snapshots come piece by piece to those who were away.
+  // Short logs, so that replicas that were offline need streamed snapshots.
   7: {
     compactPercent: 60,
     piecesPercent: 90,
@@ -608,9 +613,9 @@ const WEATHERS: Record<number, Partial<RaftWorldOptions>> = {
   },
 }
 
-/** A bad day, whose kind follows from the seed: 3, 5 or 7 voters, small bounds. */
+/** Derives the simulation options from the seed: a fault profile, 3, 5 or 7 voters, and small limits. */
 export function optionsOf(seed: number): RaftWorldOptions {
-  const weather = WEATHERS[seed % 10] ?? {}
+  const weather = FAULT_PROFILES[seed % 10] ?? {}
   return {
     seed,
     ...STORM,

@@ -4,7 +4,7 @@ import { SlowDisks } from './slow-disks.ts'
 
 const LED = 1
 
-/** A group that is led by replica 1, and takes requests. */
+/** Creates a group that is led by replica 1 and accepts requests. */
 function group(seed: number, voters: number): SlowDisks {
   const group = new SlowDisks(seed, voters)
   group.hosts.get(LED)!.step({ type: 'campaign' })
@@ -15,7 +15,7 @@ function group(seed: number, voters: number): SlowDisks {
 
 const SIZES = [3, 5]
 
-test.each(SIZES)('where all disks are slow, a leader leads on, of %i', (voters) => {
+test.each(SIZES)('the leader stays if all disks are slow, %i voters', (voters) => {
   for (const seed of seeds(8)) {
     const it = group(seed, voters)
     for (const id of it.hosts.keys()) it.writeMsMax.set(id, 1_500)
@@ -25,7 +25,7 @@ test.each(SIZES)('where all disks are slow, a leader leads on, of %i', (voters) 
   }
 })
 
-test.each(SIZES)('where all disks are slow and the leader dies, votes are waited for, of %i', (voters) => {
+test.each(SIZES)('an election waits for slow votes if all disks are slow and the leader dies, %i voters', (voters) => {
   for (const seed of seeds(8)) {
     const it = group(seed, voters)
     for (const id of it.hosts.keys()) it.writeMsMax.set(id, 1_500)
@@ -37,7 +37,7 @@ test.each(SIZES)('where all disks are slow and the leader dies, votes are waited
   }
 })
 
-test.each(SIZES)('where the leader alone has a slow disk, another one leads soon, of %i', (voters) => {
+test.each(SIZES)('leadership moves quickly if only the leader has a slow disk, %i voters', (voters) => {
   for (const seed of seeds(8)) {
     const it = group(seed, voters)
     it.writeMsMax.set(LED, 3_000)
@@ -48,7 +48,7 @@ test.each(SIZES)('where the leader alone has a slow disk, another one leads soon
   }
 })
 
-test.each(SIZES)('where disks are fast, another one leads within 1.5 s of a death, of %i', (voters) => {
+test.each(SIZES)('with fast disks, a dead leader is replaced within 1.5 s, %i voters', (voters) => {
   for (const seed of seeds(30)) {
     const it = group(seed, voters)
     it.kill(LED)

@@ -4,27 +4,27 @@ import { Disk, Host } from './host.ts'
 
 const TICK_MS = 100
 const REQUEST_MS = 50
-/** How long gossip takes to say again that a host may be dead. */
+/** The interval at which gossip repeats its suspicion of a dead node. */
 const SUSPECT_MS = 2_000
 
-/** What became of a group whose disks are slow, beside a good network. */
+/** The results of a run with slow disks and a healthy network. */
 export interface Course {
-  /** Longest time in which nothing was committed. */
+  /** The longest time without a commit. */
   pauseMsMax: number
-  /** Terms that were begun. */
+  /** The number of new terms. */
   terms: number
-  /** Of the time, who led, by replica. */
+  /** The time that each replica spent as leader. */
   led: Map<ReplicaId, number>
 }
 
 /**
- * A group as shipped, on disks that take one batch after the other: all that has come meanwhile goes with the next one, as
- * in a store.
+ * A group with production limits, on disks that write one batch at a time and batch everything that arrives meanwhile,
+ * as a store does.
  */
 export class SlowDisks {
   readonly world: World
   readonly hosts = new Map<ReplicaId, Host>()
-  /** Longest time of a batch, in ms. */
+  /** Each replica's maximum batch duration, in ms. */
   readonly writeMsMax = new Map<ReplicaId, number>()
   readonly #disks = new Map<ReplicaId, Disk>()
   readonly #writing = new Set<Host>()
@@ -70,7 +70,7 @@ export class SlowDisks {
     world.clock.after(TICK_MS * world.random.float(), tick)
   }
 
-  /** Its connections break, and gossip suspects it for as long as it is away. */
+  /** Kills a replica. Its connections break, and gossip suspects it while it is down. */
   kill(id: ReplicaId): void {
     this.hosts.get(id)!.crash(0)
     this.hosts.delete(id)

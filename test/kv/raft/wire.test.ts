@@ -20,7 +20,7 @@ function inGroup(...messages: Message[]): GroupMessage[] {
   return messages.map((message) => ({ group: 'r1', message }))
 }
 
-/** Head: version 1, kind, "r1", from 1, to 2, term 3. */
+/** Every frame starts with version 1, the kind, group "r1", from 1, to 2 and term 3. */
 describe('bytes of', () => {
   const table: [string, Message, string][] = [
     [
@@ -68,19 +68,19 @@ describe('bytes of', () => {
       '01 01 027231 010203 01 01 03 01 01 01 01 03 0004 0105 0206 0178',
     ],
     [
-      'an answer that accepts',
+      'an append acknowledgement',
       { ...ends, type: 'append-answer', accepted: true, index: 9, hintIndex: 0, hintTerm: 0 },
       '01 02 027231 010203 01 09',
     ],
     [
-      'an answer that refuses',
+      'an append rejection',
       { ...ends, type: 'append-answer', accepted: false, index: 9, hintIndex: 4, hintTerm: 2 },
       '01 02 027231 010203 00 09 04 02',
     ],
     ['a heartbeat', { ...ends, type: 'heartbeat', commit: 7, round: 8, quiesce: true }, '01 03 027231 010203 07 08 01'],
-    ['its answer', { ...ends, type: 'heartbeat-answer', round: 8 }, '01 04 027231 010203 08'],
+    ['a heartbeat response', { ...ends, type: 'heartbeat-answer', round: 8 }, '01 04 027231 010203 08'],
     [
-      'a wish for votes',
+      'a vote request',
       { ...ends, ...commit, type: 'vote-request', pre: true, transfer: false, lastIndex: 9, lastTerm: 2 },
       '01 05 027231 010203 01 09 02 07 02',
     ],
@@ -98,15 +98,15 @@ describe('bytes of', () => {
       },
       '01 07 027231 010203 14 02 020102 020103 0104 0103 01',
     ],
-    ['a word to campaign', { ...ends, type: 'timeout-now' }, '01 08 027231 010203'],
-    ['that entries have come', { ...ends, type: 'received', index: 300 }, '01 0a 027231 010203 ac02'],
-    ['a wish to hear', { ...ends, type: 'wake' }, '01 09 027231 010203'],
+    ['a timeout-now message', { ...ends, type: 'timeout-now' }, '01 08 027231 010203'],
+    ['a received message', { ...ends, type: 'received', index: 300 }, '01 0a 027231 010203 ac02'],
+    ['a wake message', { ...ends, type: 'wake' }, '01 09 027231 010203'],
   ]
   test.each(table)('%s', (_, message, hex) => {
     expectFrozen(inGroup(message), hex, { encode: (messages) => frameOf(...messages), decode: readFrame })
   })
 
-  test('the same group is named once', () => {
+  test('a repeated group name is written once', () => {
     const wake: Message = { ...ends, type: 'wake' }
     const messages = [...inGroup(wake, wake), { group: 'ü2', message: wake }, ...inGroup(wake)]
     const frame = frameOf(...messages)
@@ -116,7 +116,7 @@ describe('bytes of', () => {
 })
 
 describe('a frame', () => {
-  test('begins anew, and names its group again', () => {
+  test('names its group again after it is cleared', () => {
     const writer = new FrameWriter()
     expect(writer.written).toHaveLength(0)
     writer.add('r1', { ...ends, type: 'wake' })
@@ -129,7 +129,7 @@ describe('a frame', () => {
     ])
   })
 
-  test('gives data as views', () => {
+  test('returns entry data as views', () => {
     const data = new Uint8Array(5_000).fill(7)
     const entries: Entry[] = [{ index: 2, term: 3, type: 'command', data, change: null }]
     const frame = frameOf(...inGroup({ ...ends, ...head, entries }))
@@ -139,7 +139,7 @@ describe('a frame', () => {
     expect(read.buffer).toBe(frame.buffer)
   })
 
-  test('of heartbeats costs few bytes a group', () => {
+  test('of heartbeats takes few bytes per group', () => {
     const heartbeat: Message = { from: 3, to: 1, term: 9, type: 'heartbeat', commit: 100_000, round: 5, quiesce: false }
     const groups = Array.from({ length: 1_000 }, (_, at) => ({ group: `inbox-${1000 + at}`, message: heartbeat }))
     const frame = frameOf(...groups)
@@ -147,34 +147,34 @@ describe('a frame', () => {
     expect(readFrame(frame)).toEqual(groups)
   })
 
-  test('does not take entries out of their order', () => {
+  test('rejects entries that are out of sequence', () => {
     const entries: Entry[] = [{ index: 5, term: 3, type: 'command', data: bytes(''), change: null }]
     const message: Message = { ...ends, ...head, entries }
-    expect(() => frameOf(...inGroup(message))).toThrow('does not follow')
+    expect(() => frameOf(...inGroup(message))).toThrow('out of sequence')
   })
 })
 
-describe('refused is', () => {
+describe('the decoder rejects', () => {
   const cases: [string, string, string][] = [
-    ['nothing', '', 'too early'],
+    ['nothing', '', 'unexpected end of data'],
     ['another version', '02', 'version 2'],
     ['a message without a group', '0189010203', 'names no group'],
     ['a group without a name', '010900010203', 'a name'],
-    ['a group that is no text', '010901ff010203', 'not UTF-8'],
-    ['an unknown kind', '010b027231010203', 'not a kind'],
-    ['replica 0', '0109027231000203', 'is 0'],
-    ['a half message', '01030272310102', 'too early'],
+    ['a group name that is not UTF-8', '010901ff010203', 'not UTF-8'],
+    ['an unknown kind', '010b027231010203', 'unknown message kind'],
+    ['replica 0', '0109027231000203', 'found 0'],
+    ['a truncated message', '01030272310102', 'unexpected end of data'],
     ['a number above 2^53', '010902723101ffffffffffffff7f03', 'too large'],
-    ['a number without end', '0109027231ffffffffffffffffffffff', 'too large'],
-    ['data beyond the end', '01010272310102030001010101007f61', 'too early'],
-    ['an append with an unknown wish', '010102723101020309', 'an answer'],
+    ['an unterminated varint', '0109027231ffffffffffffffffffffff', 'too large'],
+    ['data beyond the end', '01010272310102030001010101007f61', 'unexpected end of data'],
+    ['an append with an unknown acknowledgement mode', '010102723101020309', 'unknown acknowledgement mode'],
     ['an entry of an unknown type', '010102723101020300010101010300', 'type'],
-    ['a change of an unknown kind', '010102723101020300010101010100010904', 'kind'],
+    ['a change of an unknown kind', '010102723101020300010101010100010904', 'unknown member change type'],
     ['a change with too many members', '0101027231010203000101010101008104', '513 members'],
-    ['an unlikely yes', '0103027231010203010105', 'neither'],
+    ['an invalid boolean', '0103027231010203010105', 'not a boolean'],
     ['unknown bits', '010602723101020304', 'bits'],
-    ['a snapshot of nothing', '01070272310102030002', 'is 0'],
-    ['a configuration without end', '010702723101020301028104', 'too many'],
+    ['a snapshot at index 0', '01070272310102030002', 'found 0'],
+    ['a configuration with too many members', '010702723101020301028104', 'too many'],
   ]
   test.each(cases)('%s', (_, hex, why) => {
     const read = () => readFrame(new Uint8Array(Buffer.from(hex, 'hex')))
@@ -251,7 +251,7 @@ describe('fuzz', () => {
       value instanceof Uint8Array ? Buffer.from(value).toString('hex') : sorted(value),
     )
 
-  test('what was written is read', () => {
+  test('messages round-trip', () => {
     fc.assert(
       fc.property(messages, (list) => {
         expect(comparable(readFrame(frameOf(...list)))).toBe(comparable(list))
@@ -259,7 +259,7 @@ describe('fuzz', () => {
     )
   })
 
-  test('a damaged frame is read or refused, and nothing else', () => {
+  test('a corrupt frame is either decoded or rejected with a BrokerError', () => {
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 })
     fc.assert(
       fc.property(messages, damage, fc.nat(), (list, changes, cut) => {
@@ -271,7 +271,7 @@ describe('fuzz', () => {
     )
   })
 
-  test('noise is read or refused', () => {
+  test('random bytes are either decoded or rejected', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (noise) => expectHarmless(new Uint8Array([1, ...noise]))),
       { numRuns: 2_000 },

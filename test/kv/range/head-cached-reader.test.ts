@@ -10,7 +10,7 @@ import { text } from '../toy.ts'
 const key = (text: string) => Buffer.from(text)
 const INDEX = { start: key('t'), end: key('u') }
 
-/** A reader over an engine, which says where its cursors began. */
+/** Creates a reader over an engine that records the start key of each cursor. */
 function setup() {
   const engine = new MemoryEngine()
   const below = engineReader(engine, 'inbox')
@@ -38,7 +38,7 @@ function setup() {
 const put = (text: string, value = ''): Write => ({ type: 'put', key: key(text), value: key(value) })
 const drop = (text: string): Write => ({ type: 'delete', key: key(text) })
 
-test('begins where the first key was, not where keys were deleted, and looks only for what it does not know', async () => {
+test('resumes at the cached head, skipping deleted keys, and opens a cursor only when necessary', async () => {
   const { write, first, starts } = setup()
   await write(put('t1'), put('t2'), put('t3'), put('x'))
   expect(first()).toBe('t1')
@@ -49,17 +49,17 @@ test('begins where the first key was, not where keys were deleted, and looks onl
   expect(starts).toEqual(['t', 't1', 't3'])
 })
 
-test('sees what comes before it, and what is asked from elsewhere', async () => {
+test('sees keys written before the head, and handles other bounds', async () => {
   const { write, first } = setup()
   await write(put('t5'), put('v1'))
   expect([first(), first({ start: key('v'), end: key('w') })]).toEqual(['t5', 'v1'])
   await write(put('t3'), put('t4'), put('a'))
   expect([first(), first({ start: key('t4'), end: key('u') })]).toEqual(['t3', 't4'])
-  // A bound that ends before the first key, as of what is due by now, says nothing of what is behind it.
+  // A cursor that ends before the first key must not hide that key from later cursors.
   expect([first({ start: key('t'), end: key('t2') }), first()]).toEqual([null, 't3'])
 })
 
-test('goes on from a first key that it knew, and reads its value', async () => {
+test('iterates on from a cached head, and reads its value', async () => {
   const { write, first, starts, reader } = setup()
   await write(put('t1', 'one'), put('t2', 'two'), put('t4', 'four'))
   expect(first()).toBe('t1')
@@ -72,7 +72,7 @@ test('goes on from a first key that it knew, and reads its value', async () => {
   cursor.close()
 })
 
-test('knows nothing of a first key that a range of deletes may have met', async () => {
+test('invalidates a head that a range deletion may have covered', async () => {
   const { write, first } = setup()
   await write(put('t1'), put('t3'))
   expect(first()).toBe('t1')
@@ -80,7 +80,7 @@ test('knows nothing of a first key that a range of deletes may have met', async 
   expect(first()).toBe('t3')
 })
 
-test('finds what a plain reader finds, whatever is written and asked', async () => {
+test('matches a plain reader for random writes and reads', async () => {
   const random = seededRandom(7)
   const letter = () => String.fromCharCode(97 + random.below(26))
   const { write, reader, below } = setup()

@@ -16,7 +16,7 @@ function list(cursor: Cursor): string {
 }
 
 describe('overlay', () => {
-  test('tells apart two keys of one hash', () => {
+  test('distinguishes two keys with the same hash', () => {
     const [first, second] = collidingKeys()
     const overlay = new Overlay(engineReader(new MemoryEngine(), 'inbox'))
     overlay.add(1, [{ type: 'put', key: first, value: bytes('1') }])
@@ -30,7 +30,7 @@ describe('overlay', () => {
     expect([overlay.get(first), overlay.get(second)]).toEqual([bytes('3'), undefined])
   })
 
-  test.each([1, 2, 3, 4, 5])('shows landed and pending writes as one, seed %i', (seed) => {
+  test.each([1, 2, 3, 4, 5])('merges stored and pending writes, seed %i', (seed) => {
     const random = seededRandom(seed)
     const key = () => KEYS[random.below(KEYS.length)]!
     const below = new MemoryEngine()
@@ -83,7 +83,7 @@ describe('overlay', () => {
     }
   })
 
-  test('a cursor keeps its state while later entries come', () => {
+  test('a cursor is not affected by later entries', () => {
     const overlay = new Overlay(engineReader(new MemoryEngine(), 'inbox'))
     overlay.add(1, [{ type: 'put', key: bytes('a'), value: bytes('1') }])
     const cursor = overlay.cursor()
@@ -94,7 +94,7 @@ describe('overlay', () => {
 })
 
 describe('boundary', () => {
-  test('shows nothing outside', () => {
+  test('hides keys outside the bounds', () => {
     const engine = new MemoryEngine()
     const put = (key: string) => ({
       family: 'inbox' as const,
@@ -109,7 +109,7 @@ describe('boundary', () => {
     expect(list(reader.cursor({ start: bytes('c'), end: bytes('z') }))).toBe('c ')
   })
 
-  test('knows writes that leave it', () => {
+  test('detects writes outside the bounds', () => {
     const bounds = { start: bytes('b'), end: bytes('d') }
     const del = (key: string): Write => ({ type: 'delete', key: bytes(key) })
     const range = (start: string, end: string): Write => ({ type: 'deleteRange', start: bytes(start), end: bytes(end) })

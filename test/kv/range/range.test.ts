@@ -51,7 +51,7 @@ const run = (previous: number, first: number, count: number, answered = 0, strea
 })
 
 describe('range', () => {
-  test('an entry sees the writes of earlier ones that have not landed; so does a query', () => {
+  test('entries and queries see the pending writes of earlier entries', () => {
     const { range, append, apply } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')])
     const { runs } = apply([run(1, 2, 1)], [append('a', 'y')])
@@ -61,7 +61,7 @@ describe('range', () => {
     expect(range.settled).toBe(false)
   })
 
-  test('what is applied before it is committed is hidden from queries until it has landed', () => {
+  test('an entry applied before it commits is hidden from queries until it is written', () => {
     const { range, append, applyAhead } = setup()
     const { reader } = range
     applyAhead([run(0, 1, 1)], [append('a', 'x')])
@@ -73,13 +73,13 @@ describe('range', () => {
     expect(range.settled).toBe(true)
   })
 
-  test('what was to be seen is never hidden again', () => {
+  test('visible writes are never hidden again', () => {
     const { append, apply, applyAhead } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')])
     expect(() => applyAhead([run(1, 2, 1)], [append('a', 'y')])).toThrow('hidden')
   })
 
-  test('a change of the replicas is told once it has landed, and entries without commands only count', () => {
+  test('a replica change is published once it is written, and empty entries only advance the index', () => {
     const { range } = setup()
     const replicas = [...DESCRIPTOR.replicas, { store: 's2', replica: 2, role: 'learner' as const }]
     const { index, metaWrites } = range.applyReplicas(replicas)
@@ -91,7 +91,7 @@ describe('range', () => {
     expect(range.descriptor).toBe(range.latest)
   })
 
-  test('a repetition gets the first answer, also in the same entry, and writes nothing', () => {
+  test('a duplicate gets the original response and writes nothing, even within one entry', () => {
     const { append, apply } = setup()
     const first = apply(
       [run(0, 1, 2), run(0, 1, 3)],
@@ -108,7 +108,7 @@ describe('range', () => {
     expect([again.writes, again.effects]).toEqual([[], []])
   })
 
-  test('a stream whose first run is refused leaves no trace, so that a restart changes nothing', () => {
+  test('a stream whose first run is rejected is not recorded, so a restart changes nothing', () => {
     const { range, append, apply } = setup()
     apply([run(3, 4, 1, 0, 'lost.1')], [append('a', 'x')])
     expect(range.streams.size).toBe(0)
@@ -117,7 +117,7 @@ describe('range', () => {
     expect(marks).toEqual([])
   })
 
-  test('a gap is refused with the number to go on from', () => {
+  test('a gap is rejected with the number to resend from', () => {
     const { append, apply } = setup()
     apply([run(0, 1, 2)], [append('a', 'x'), append('a', 'y')])
     const { runs, writes } = apply([run(3, 4, 1), run(2, 3, 1)], [append('a', 'w'), append('a', 'z')])
@@ -126,14 +126,14 @@ describe('range', () => {
     expect(writes).toHaveLength(1)
   })
 
-  test('numbers may be passed over where the one before is applied', () => {
+  test('sequence numbers may be skipped if the named predecessor is applied', () => {
     const { append, apply } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')])
     const { runs } = apply([run(1, 5, 1), run(5, 9, 1)], [append('a', 'y'), append('a', 'z')])
     expect(runs.map((each) => each.error)).toEqual([null, null])
   })
 
-  test('answers are kept until the client has them, and no more than the limit', () => {
+  test('responses are cached until the client acknowledges them, up to the limit', () => {
     const { append, apply } = setup({ answersMax: 3 })
     for (let i = 1; i <= 5; i++) apply([run(i - 1, i, 1)], [append('a', `${i}`)])
     const repeated = apply(
@@ -148,7 +148,7 @@ describe('range', () => {
     )
   })
 
-  test('idle streams are forgotten when there are many', () => {
+  test('idle streams are evicted when there are many', () => {
     const { range, append, apply } = setup({ streamsMax: 3, idleMsMax: 1_000 })
     for (const stream of ['a', 'b', 'c'])
       apply([run(0, 1, 1, 0, stream)], [append('a', stream)], stream === 'c' ? 5_000 : 1)
@@ -159,20 +159,20 @@ describe('range', () => {
     expect(deleted).toHaveLength(4)
   })
 
-  test('the time of an entry never goes back', () => {
+  test('entry timestamps never decrease', () => {
     const { append, apply } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')], 5_000)
     expect(apply([run(1, 2, 1)], [append('a', 'y')], 3_000).runs[0]!.responses).toEqual([{ length: 2, nowMs: 5_000 }])
   })
 
-  test('nor does it where an entry was proposed before the one ahead of it was known', () => {
+  test('entry timestamps never decrease, even if an entry was proposed before its predecessor was applied', () => {
     const { range, append, apply } = setup()
     const early = range.propose([run(1, 2, 1)], [append('a', 'y')], 3_000)
     apply([run(0, 1, 1)], [append('a', 'x')], 5_000)
     expect(range.apply(early)).toMatchObject({ nowMs: 5_000, runs: [{ responses: [{ length: 2, nowMs: 5_000 }] }] })
   })
 
-  test('a throw in mutate halts the range, and changes nothing', () => {
+  test('an exception in mutate halts the range and changes nothing', () => {
     const { range, append, apply } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')])
     const before = range.applied
@@ -188,7 +188,7 @@ describe('range', () => {
   test('a write outside of the boundary halts the range', () => {
     const { range, apply } = setup({}, { ...DESCRIPTOR, start: bytes('kb'), end: bytes('kd') })
     apply([run(0, 1, 1)], [{ type: 'stray', key: 'd' }])
-    expect(range.halted).toContain('leaves the boundary')
+    expect(range.halted).toContain('outside the range boundary')
   })
 
   test('an entry of newer logic halts the range until the node is upgraded', () => {
@@ -197,7 +197,7 @@ describe('range', () => {
     expect(range.halted).toContain('upgrade')
   })
 
-  test('the hash follows the writes', () => {
+  test('the hash depends on the writes', () => {
     const a = setup()
     const b = setup()
     const c = setup()
@@ -222,7 +222,7 @@ describe('split', () => {
     return { ...all, outcome }
   }
 
-  test('changes descriptors, copies marks and answers, writes no data', () => {
+  test('changes descriptors and copies the client sessions, but writes no data', () => {
     const { range, outcome } = splitAtM()
     expect(outcome.writes).toEqual([])
     range.landed(outcome.index)
@@ -250,7 +250,7 @@ describe('split', () => {
     ).toEqual(['a', 'd', 's', 'w'])
   })
 
-  test('nobody hears of it before it has landed', () => {
+  test('is not visible to clients until it is written', () => {
     const { range, outcome } = splitAtM()
     expect(range.descriptor.epoch.version).toBe(1)
     expect(range.check(1, [bytes('ka')])).toMatchObject({ code: 'EPOCH_MISMATCH', hint: { descriptors: [DESCRIPTOR] } })
@@ -263,7 +263,7 @@ describe('split', () => {
     expect(range.check(2, [bytes('km')])).toMatchObject({ code: 'EPOCH_MISMATCH' })
   })
 
-  test('an entry proposed before it is refused after it', () => {
+  test('rejects an entry that was proposed with the previous epoch', () => {
     const { range, append } = setup()
     const late = range.propose([run(0, 1, 1)], [append('z', 'x')], 1)
     range.apply(range.proposeSplit(bytes('km'), 'inbox-2', 1))
@@ -286,7 +286,7 @@ describe('bytes', () => {
       (data) => toy.decode(data),
     )
 
-  test('entries come back as they were', () => {
+  test('entries round-trip', () => {
     const head = { logic: 3, nowMs: 1_790_000_000_000, epochVersion: 7 }
     const commands: ToyCommand[] = [{ type: 'append', key: 'a', word: 'ü' }]
     const entry: Entry<ToyCommand> = { type: 'commands', ...head, runs: [run(2 ** 40, 2 ** 40 + 1, 1, 5)], commands }
@@ -295,7 +295,7 @@ describe('bytes', () => {
     expect(round(split)).toEqual(split)
   })
 
-  test('damaged entries give a BrokerError', () => {
+  test('corrupt entries cause a BrokerError', () => {
     const entry: Entry<ToyCommand> = {
       type: 'commands',
       logic: 1,
@@ -321,7 +321,7 @@ describe('bytes', () => {
     reader.end()
   })
 
-  test('records of a range come back', () => {
+  test('range metadata round-trips', () => {
     const descriptor = { ...DESCRIPTOR, start: bytes('a\0b'), end: undefined }
     expect(decodeDescriptor(encodeDescriptor(descriptor))).toEqual(descriptor)
     const { range, kind, rest } = recordOf(answersKey('inbox', 'inbox-1', 'n1/3.7', 258), 'inbox')

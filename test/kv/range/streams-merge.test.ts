@@ -9,7 +9,7 @@ const run = (previous: number, first: number, count = 1, apart?: Run['apart']): 
   ...(apart === undefined ? {} : { apart }),
 })
 
-/** Applies a run as a range does; true where it was fresh. */
+/** Applies a run as a range does. Returns true if it was not a duplicate. */
 function apply(to: Streams, each: Run): boolean {
   const { repeated, error } = to.admit(each, 1, [])
   if (error !== null) throw error
@@ -18,12 +18,12 @@ function apply(to: Streams, each: Run): boolean {
   return repeated === 0
 }
 
-test('each side of a split goes on with its numbers, and the two are one again without a loss or a repetition', () => {
+test('after a split and a merge, no command of a stream is lost or applied twice', () => {
   const left = streams('l')
   apply(left, run(0, 1, 10))
   const right = streams('r')
   left.copyTo(right, [])
-  // 11 and 13 are the left one's, 12 and 14 the right one's; 13 and 12 have not come when they become one.
+  // 11 and 13 go to the left range, 12 and 14 to the right. 12 and 13 have not arrived at the time of the merge.
   expect(apply(left, run(10, 11))).toBe(true)
   left.absorb(right, [])
   expect(apply(left, run(10, 12, 1, []))).toBe(true)
@@ -33,7 +33,7 @@ test('each side of a split goes on with its numbers, and the two are one again w
   for (const number of [11, 12, 13, 14]) expect(apply(left, run(10, number)), `${number} again`).toBe(false)
 })
 
-test('what one side has applied beyond the other is not taken for applied there', () => {
+test('a number pending on one side does not count as applied because the other side is further ahead', () => {
   const left = streams('l')
   apply(left, run(0, 1, 10))
   const right = streams('r')
@@ -48,14 +48,14 @@ test('what one side has applied beyond the other is not taken for applied there'
   expect(apply(left, run(10, 11))).toBe(false)
 })
 
-test('a number that was given up does not come late', () => {
+test('an abandoned sequence number is not applied later', () => {
   const left = streams('l')
   apply(left, run(0, 1, 10))
   apply(left, run(10, 12, 1, []))
   expect(apply(left, run(10, 11))).toBe(false)
 })
 
-test('a mark with open numbers is read as it was written', () => {
+test('a mark with open intervals round-trips', () => {
   const mark = { number: 14, nowMs: 5, open: [[11, 11] as const, [13, 13] as const] }
   expect(decodeMark(encodeMark(mark))).toEqual(mark)
   expect(decodeMark(encodeMark({ number: 14, nowMs: 5 }))).toEqual({ number: 14, nowMs: 5 })

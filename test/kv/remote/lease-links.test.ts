@@ -28,7 +28,7 @@ async function pair() {
   return { a, b, out, into, heard }
 }
 
-test('messages of all kinds arrive, those of a turn in one frame', async () => {
+test('messages of all kinds arrive, in one frame per loop iteration', async () => {
   const { a, b, out, heard } = await pair()
   const frames: Uint8Array[] = []
   const { send } = a.peers
@@ -50,7 +50,7 @@ test('messages of all kinds arrive, those of a turn in one frame', async () => {
   expect(frames).toHaveLength(1)
 })
 
-test('what a link does not take is counted, and so is what cannot be read', async () => {
+test('rejected messages and undecodable frames are counted', async () => {
   const { a, b, out, into, heard } = await pair()
   out.send('nobody' as typeof b.id, 'match', 'r1', MESSAGES[0]!)
   await until(() => out.refused === 1, 'it is counted')
@@ -68,7 +68,7 @@ test('what a link does not take is counted, and so is what cannot be read', asyn
   const bad = [Buffer.alloc(0), Buffer.from([9]), good!.subarray(0, -1), Buffer.concat([good!, Buffer.from([0])])]
   for (const frame of bad) send.call(a.peers, b.id, raw, frame)
   await until(() => into.malformed === bad.length, 'all are counted')
-  // Whatever the bytes are, nothing throws.
+  // No input may cause an exception.
   for (let i = 0; i < 500; i++) {
     const changed = Buffer.from(good!)
     for (let j = 0; j <= random.below(3); j++) changed[random.below(changed.length)] = random.below(256)

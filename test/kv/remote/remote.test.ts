@@ -42,7 +42,7 @@ async function stop({ store, rpc, client }: Node): Promise<void> {
   rpc.close()
 }
 
-/** Stores on real links; time is real, so elections are short. */
+/** Starts a store on real links. It uses real time, so election timeouts are short. */
 async function start(name: string, founders: readonly string[], electionTicks = 4): Promise<Node> {
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
   const rpc = await startRpc({
@@ -79,7 +79,7 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve))
 }
 
-test('what a turn brings for a store that was away goes in several messages, each of which a link takes', () => {
+test('a large catch-up is split into messages that fit the link limit', () => {
   const sizes: number[] = []
   const arrived: string[] = []
   const peers = {
@@ -101,7 +101,7 @@ test('what a turn brings for a store that was away goes in several messages, eac
   expect(arrived).toEqual(packets.map((_, i) => `r${i}`))
 })
 
-test('a packet that older builds cannot read leaves only when its gate is open', () => {
+test('a packet that older versions cannot decode is sent only when its feature gate is open', () => {
   const arrived: string[] = []
   const send = (_to: HostId, _channel: unknown, frame: Uint8Array) => {
     for (const { type } of decodePackets(frame)) arrived.push(type)
@@ -121,7 +121,7 @@ test('a packet that older builds cannot read leaves only when its gate is open',
   expect(arrived).toEqual(['everywhere', 'gone'])
 })
 
-test('a node that is not understood is named in the log, once a minute', () => {
+test('a node that sends undecodable frames is logged once a minute', () => {
   let hear = (_from: string, _frame: Uint8Array) => {}
   const peers = {
     handleMessages: (_channel: unknown, { received }: { received: typeof hear }) => {
@@ -143,7 +143,7 @@ test('a node that is not understood is named in the log, once a minute', () => {
   expect(links.malformed).toBe(4)
 })
 
-test('a batch may be answered twice: when a majority has received it, and when it is applied', async () => {
+test('a batch can get an early acknowledgement and then its response', async () => {
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
   const answers: BatchAnswer<unknown>[] = []
   const ends = await Promise.all(
@@ -174,7 +174,7 @@ test('a batch may be answered twice: when a majority has received it, and when i
 })
 
 describe('stores on real links', () => {
-  test('a group of three takes commands from all of them, and another store joins by a snapshot', async () => {
+  test('a group of three accepts commands from every store, and another store joins by snapshot', async () => {
     const founders = ['s1', 's2', 's3']
     const nodes: Node[] = []
     for (const name of founders) nodes.push(await start(name, founders))
@@ -194,7 +194,7 @@ describe('stores on real links', () => {
     expect((await append(fourth.client, 'z', 'x'))?.length).toBe(1)
   })
 
-  test('goes on when a node dies', async () => {
+  test('keeps serving when a node dies', async () => {
     const founders = ['s1', 's2', 's3']
     for (const name of founders) await start(name, founders)
     await append(open[0]!.client, 'a', 'x')
@@ -207,9 +207,9 @@ describe('stores on real links', () => {
     expect(await open[1]!.client.query(bytes('ka'), { key: 'a' })).toBe('x y')
   })
 
-  test('a broken connection to the leader is reason enough to elect another one', async () => {
+  test('a broken connection to the leader triggers an election', async () => {
     const founders = ['s1', 's2', 's3']
-    // The first one leads; the others would wait for a minute and more, were it not suspected.
+    // s1 leads. Without the suspicion, the others would wait for over a minute.
     for (const name of founders) await start(name, founders, name === 's1' ? 4 : 600)
     const [first, ...others] = open
     await append(first!.client, 'a', 'x')
@@ -219,7 +219,7 @@ describe('stores on real links', () => {
     expect((await append(others[0]!.client, 'a', 'y'))?.length).toBe(2)
   })
 
-  test('a call under way fails when its connection breaks, and the next ones at once', async () => {
+  test('a pending call fails when its connection breaks, and later calls fail immediately', async () => {
     const node = await start('s1', ['s1'])
     const other = await start('s2', ['s1'])
     await append(other.client, 'a', 'x')
@@ -230,7 +230,7 @@ describe('stores on real links', () => {
         other.transport.query('s1', { ...query, linearizable: true }, (error) => resolve(error?.code ?? 'ok'))
       })
     expect(await ask()).toBe('ok')
-    // Nobody there answers any more, and the connection is still there.
+    // The store stops responding while its connection stays open.
     node.store.abandon()
     const asked = ask()
     await new Promise((resolve) => setImmediate(resolve))
@@ -239,7 +239,7 @@ describe('stores on real links', () => {
     expect(await ask()).toBe('UNAVAILABLE')
   })
 
-  test('a node that serves no ranges yet is asked again', async () => {
+  test('a call to a node that serves no ranges yet is retried', async () => {
     const common = { clock: systemClock, random: systemRandom, log: silentLogger }
     const one = await start('s1', ['s1', 's2'])
     const two = { cluster: 'test', node: 's2' as HostId, incarnation: 1, host: '127.0.0.1', port: 0 }
@@ -254,7 +254,7 @@ describe('stores on real links', () => {
     rpc.close()
   })
 
-  test('what cannot be read is an error for its caller alone, and counted', async () => {
+  test('undecodable input fails only its own call, and is counted', async () => {
     const node = await start('s1', ['s1'])
     const other = await start('s2', ['s1'])
     const channel = { type: 'request', number: 2, name: 'propose', kind: 'deliveries' } as const
@@ -274,7 +274,7 @@ describe('stores on real links', () => {
   })
 })
 
-describe('bytes between stores', () => {
+describe('the wire format between stores', () => {
   const descriptor: RangeDescriptor = {
     ...{ id: 'inbox-1', service: 'inbox', epoch: { version: 3, confVersion: 2 }, start: bytes('a'), end: undefined },
     replicas: [{ store: 's1', replica: 4, role: 'learner' }],
@@ -289,13 +289,13 @@ describe('bytes between stores', () => {
     { type: 'snapshot', service: 'retain', toSender: true, message: { type: 'credit', stream: 3, upTo: 9 } },
   ]
 
-  test('packets come back as they went', () => {
+  test('packets round-trip', () => {
     expect(decodePackets(encodePackets(packets))).toEqual(packets)
     expect(decodePackets(encodePackets([]))).toEqual([])
     expect(decodePackets(encodePackets(packets.slice(2)))).toEqual(packets.slice(2))
   })
 
-  test('a frame that is cut or changed gives an error of ours, or other packets', () => {
+  test('a truncated or corrupt frame is either decoded or rejected with a BrokerError', () => {
     const frame = encodePackets(packets)
     for (let at = 0; at < frame.length; at++) {
       for (const change of [1, 0x55, 0xff]) {
@@ -307,7 +307,7 @@ describe('bytes between stores', () => {
     }
   })
 
-  test('answers that are lost stay lost', () => {
+  test('LOST responses round-trip', () => {
     expect(decodeAnswers(encodeAnswers([1, LOST, { a: bytes('x') }], ANSWERS), ANSWERS)).toMatchObject([1, LOST, {}])
     expect(decodeAnswers(encodeAnswers([null, 2], ANSWERS), ANSWERS)).toEqual([null, 2])
   })

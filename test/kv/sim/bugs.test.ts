@@ -3,11 +3,11 @@ import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { BUGS, type Bug } from './bugs.ts'
 import { type RunOptions, run } from './run.ts'
 
-/** Seeds within which each is caught; most are by the first ones. */
+/** The number of seeds within which each bug must be caught. Most are caught by the first few. */
 const TRIES_MAX = 40
 const TEST_MS_MAX = 180_000
 
-describe('a planted bug is caught, and without it the same seed is clean', () => {
+describe('a planted bug is caught, and the same seed passes without it', () => {
   test.each(Object.entries(BUGS))(
     '%s',
     async (_, bug) => {
@@ -19,7 +19,7 @@ describe('a planted bug is caught, and without it the same seed is clean', () =>
   )
 
   test(
-    'reads that any replica answers, whatever it knows',
+    'stale reads from any replica',
     async () => {
       const seed = await firstCaught({
         plant: () => () => {},

@@ -15,12 +15,12 @@ import { Service } from '../../../src/kv/store/replica-set.ts'
 import { SERVICE } from './disk-view.ts'
 import type { RunOptions } from './run.ts'
 
-/** A mistake in the store that ships. `plant` makes it; what that returns takes it back. */
+/** A bug to plant in the production store. `plant` returns a function that removes it. */
 export interface Bug {
   plant(): () => void
   /** The failure that the bug must cause. Any other error, such as a TypeError from an outdated plant, does not count. */
   breaks: RegExp
-  /** Where it is most often seen; else anywhere. */
+  /** The run options that expose the bug most often. Default: any run. */
   where?: RunOptions
 }
 
@@ -31,8 +31,8 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
   return () => Object.defineProperty(prototype, name, before)
 }
 
-/** Messages that should wait for the disk, and do not. */
-function atOnce(type: string): () => void {
+/** Plants a bug that sends messages of this type without waiting for the disk. */
+function sendWithoutWaiting(type: string): () => void {
   const { promise } = Outbox.prototype
   return replace(Outbox.prototype, 'promise', function (this: Outbox, message: Parameters<typeof promise>[0]) {
     if (message.type === type) this.send(message)
@@ -52,7 +52,7 @@ const MANY_CHANGES: RunOptions = {
 }
 
 /**
- * What each breaks must be seen: as a violation, or because the store itself finds that something cannot be. Those of the
+ * Bugs that the simulation must catch, as an invariant violation or a failed assertion in the store. Bugs in the Raft
  * library alone are in `test/kv/raft/bugs.test.ts`.
  */
 export const BUGS: Record<string, Bug> = {
@@ -71,11 +71,11 @@ export const BUGS: Record<string, Bug> = {
   },
   'a vote is given before it is on disk': {
     breaks: /^Violation: A vote outlives its voter/,
-    plant: () => atOnce('vote-answer'),
+    plant: () => sendWithoutWaiting('vote-answer'),
   },
   'appends are answered before they are on disk': {
     breaks: /^Violation: Durable before it is answered/,
-    plant: () => atOnce('append-answer'),
+    plant: () => sendWithoutWaiting('append-answer'),
   },
   'batches are not synced': {
     breaks: /^Violation: (Leader completeness|Linearizability)/,
@@ -87,7 +87,7 @@ export const BUGS: Record<string, Bug> = {
     },
     where: { voters: 3, meanMs: { crash: 1_000, 'power loss': 3_000 } },
   },
-  'one of a group is a majority': {
+  'a single replica counts as a quorum': {
     breaks: /^Violation: Committed is durable/,
     plant: () =>
       replace(Quorum.prototype, 'agreed', function (this: Quorum, numberOf: (id: number) => number) {
@@ -95,7 +95,7 @@ export const BUGS: Record<string, Bug> = {
       }),
     where: { voters: 3 },
   },
-  'a follower applies what nobody has committed': {
+  'a follower applies uncommitted entries': {
     breaks: /^Violation: No leader has committed/,
     plant: () => {
       const { extend } = RaftLog.prototype
@@ -107,7 +107,7 @@ export const BUGS: Record<string, Bug> = {
     },
     where: { voters: 3 },
   },
-  'a leader reads without asking a majority': {
+  'a leader serves reads without confirming its leadership': {
     breaks: /^Violation: Linearizability/,
     plant: () => {
       const { read } = RangeHost.prototype
@@ -117,12 +117,12 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     where: {
-      // Long after the others have left it, the leader has not missed them.
+      // A long election timeout keeps the isolated leader in office long after the others have replaced it.
       ...{ stores: 3, voters: 3, electionTicks: 40, splits: [], clients: 4, delayMsMax: 20, durationMs: 15_000 },
       meanMs: { 'deserted leader': 2_000 },
     },
   },
-  'the applied index goes apart from its data': {
+  'the applied index is not written atomically with its data': {
     breaks: /^Violation: Linearizability/,
     plant: () => {
       const { write } = SimulatedEngine.prototype
@@ -135,7 +135,7 @@ export const BUGS: Record<string, Bug> = {
     },
     where: { stores: 3, voters: 1, clients: 4, delayMsMax: 2, meanMs: { crash: 500, 'slow disk': 400 } },
   },
-  'a snapshot comes without the marks of streams': {
+  'a snapshot omits the client sessions': {
     breaks: /^Violation: State machine safety/,
     plant: () => {
       const { next } = SnapshotReceiver.prototype
@@ -150,12 +150,12 @@ export const BUGS: Record<string, Bug> = {
     },
     where: MANY_CHANGES,
   },
-  'a split does not copy the marks of streams': {
+  'a split does not copy the client sessions': {
     breaks: /^Violation: (Linearizability|Timed work)/,
     plant: () => replace(Streams.prototype, 'copyTo', () => {}),
     where: MANY_SPLITS,
   },
-  'a repetition is applied again': {
+  'a duplicate is applied again': {
     breaks: /^Violation: Linearizability/,
     plant: () => {
       const { admit } = Streams.prototype
@@ -166,7 +166,7 @@ export const BUGS: Record<string, Bug> = {
     },
     where: { clientDatagrams: true, duplicatePercent: 8 },
   },
-  'the number of a replica is used again': {
+  'a replica id is reused': {
     breaks: /^Violation: Replica ids are never used twice/,
     plant: () => {
       const { configured } = Group.prototype
@@ -178,12 +178,12 @@ export const BUGS: Record<string, Bug> = {
     },
     where: MANY_CHANGES,
   },
-  'a replica that was removed stays': {
+  'a removed replica is not destroyed': {
     breaks: /^Violation: All replicas become the same/,
     plant: () => replace(Service.prototype, 'remove', () => {}),
     where: MANY_CHANGES,
   },
-  'a log is cut off before what has landed': {
+  'the log is compacted past the persisted state': {
     breaks: /^InvariantError: The log has no entries/,
     plant: () =>
       replace(Group.prototype, 'neededFrom', function (this: Group) {

@@ -3,7 +3,7 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import { type Client, Clients } from './clients.ts'
 import type { Command } from './logic.ts'
 
-test('a run waits for alarms that nobody has answered: they may ring after the look at what is there in the end', () => {
+test('a run waits for unacknowledged alarms, which could otherwise fire after the final state is read', () => {
   const later: (() => void)[] = []
   const answers: (() => void)[] = []
   const mutateWith: Client['mutateWith'] = (_key, { type }: Command, done) => {

@@ -7,7 +7,10 @@ import { Violation } from './violation.ts'
 
 export type Client = RangeClient<Command, Response, Query, string>
 
-/** Of each letter one; `l` and `z` end with words, `r` is a register, `c` a number. */
+/**
+ * One list key per letter. The key's suffix gives its type: `l` and `z` hold words, `r` is a register and `c` a
+ * counter.
+ */
 export const LISTS = [...LETTERS].map((letter) => `${letter}l`)
 const REGISTERS = [...LETTERS].filter((_, i) => i % 2 === 0).map((letter) => `${letter}r`)
 const COUNTERS = [...LETTERS].filter((_, i) => i % 3 === 1).map((letter) => `${letter}c`)
@@ -15,8 +18,8 @@ const ALARMS = [...LETTERS].filter((_, i) => i % 4 === 2).map((letter) => `${let
 
 const WORKERS = 4
 const BURST_MAX = 4
-/** Calls of one client's open loop; beyond, it waits. */
-const UNDER_WAY_MAX = 120
+/** Maximum pending calls in one client's open loop. */
+const PENDING_MAX = 120
 const PROBE_AGAIN_MS = 200
 
 export interface ClientsOptions {
@@ -24,18 +27,18 @@ export interface ClientsOptions {
   after(ms: number, work: () => void): void
   nowMs(): number
   connect(): Client
-  /** Reads may be answered by any replica, whatever it knows: what the checker must see. */
+  /** Lets any replica serve reads, which the checker must detect as stale. */
   staleReads: boolean
 }
 
-/** Clients that never stop, and the history of all they asked and were told. */
+/** The simulated clients, and the history of their requests and responses. */
 export class Clients {
-  /** Calls that were answered, that nobody knows of, and reads among the former. */
+  /** Counts of completed calls, calls with an unknown outcome, completed reads and undecided histories. */
   readonly counts = { answered: 0, unknown: 0, reads: 0, undecided: 0 }
   readonly #options: ClientsOptions
   readonly #operations = new Map<string, Operation[]>()
   readonly #lists = new Map<string, ListCall[]>()
-  /** By client and list, the words in the order in which they were sent. */
+  /** The words in sending order, by client and list. */
   readonly #sent = new Map<string, string[]>()
   readonly #alarms = new Map<string, { word: string; armed: boolean }[]>()
   readonly #clients: { client: Client; name: string; underWay: number; words: number }[] = []
@@ -54,12 +57,12 @@ export class Clients {
     }
   }
 
-  /** Of words and alarms: what is asked of lists. */
+  /** The number of pending appends and alarms. */
   get underWay(): number {
     return this.#clients.reduce((sum, { underWay }) => sum + underWay, 0)
   }
 
-  /** A client's process dies, and another one takes its place. */
+  /** Crashes one client and starts a replacement. */
   restart(): void {
     const { random } = this.#options
     const at = random.below(this.#clients.length)
@@ -67,17 +70,17 @@ export class Clients {
     this.#clients[at] = this.#connected()
   }
 
-  /** Nothing new is asked from now on. */
+  /** Stops issuing new requests. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Asks every list for a new word; `done` is called when all have answered. */
+  /** Appends a word to every list, and calls `done` when all have succeeded. */
   probe(done: () => void): void {
     const one = this.#connected()
     this.#clients.push(one)
     let left = LISTS.length
-    // A disk that failed is no answer.
+    // An error, for example from a failed disk, is retried.
     const ask = (key: string) =>
       this.#send(one, key, (error) => {
         if (error !== null) this.#options.after(PROBE_AGAIN_MS, () => ask(key))
@@ -86,7 +89,7 @@ export class Clients {
     for (const key of LISTS) ask(key)
   }
 
-  /** Throws where what clients saw cannot be, given what is there in the end. */
+  /** Throws if the client history is inconsistent with the final state. */
   check(final: (key: string) => string): void {
     for (const [key, operations] of this.#operations) {
       const last = { kind: 'read', value: '', expect: '', start: ++this.#now, end: ++this.#now, done: true } as const
@@ -127,7 +130,7 @@ export class Clients {
     })
   }
 
-  /** One call after the other, on registers and numbers. */
+  /** Issues sequential calls on registers and counters. */
   #work(at: number): void {
     const { random } = this.#options
     const again = () => this.#later(120, () => this.#work(at))
@@ -170,12 +173,12 @@ export class Clients {
     client.mutateWith(bytes(key), command, told, { deadlineMs })
   }
 
-  /** Bursts into lists, without waiting for the one before. */
+  /** Issues bursts of list appends without waiting for responses. */
   #append(at: number): void {
     const { random } = this.#options
     this.#later(80, () => this.#append(at))
     const one = this.#clients[at]!
-    if (one.underWay >= UNDER_WAY_MAX) return
+    if (one.underWay >= PENDING_MAX) return
     for (let i = 1 + random.below(BURST_MAX); i > 0; i--) this.#send(one, oneOf(random, LISTS), () => {})
   }
 
@@ -225,7 +228,7 @@ export class Clients {
     asked.then((value) => {
       const words = wordsOf(value)
       Object.assign(call, { end: ++this.#now, length: words.length, words })
-      // Who asks any replica sees what was true once: a beginning of the list, that may be short.
+      // A non-linearizable read may return any earlier prefix of the list.
       if (!linearizable && !staleReads) call.start = 0
       if (!linearizable && !staleReads) call.end = Number.POSITIVE_INFINITY
       this.#callsOf(key).push(call)
@@ -239,7 +242,7 @@ export class Clients {
     this.#later(400, () => this.#arm(at))
     const key = oneOf(random, ALARMS)
     const one = this.#clients[at]!
-    if (one.underWay >= UNDER_WAY_MAX) return
+    if (one.underWay >= PENDING_MAX) return
     const alarm = { word: `${one.name}.${++one.words}`, armed: false }
     const known = this.#alarms.get(key) ?? []
     this.#alarms.set(key, known)

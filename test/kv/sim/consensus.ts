@@ -9,56 +9,59 @@ import { Violation } from './violation.ts'
 interface Committed {
   term: number
   content: string
-  /** In which it was committed. */
+  /** The term in which the entry was committed. */
   inTerm: number
 }
 
-/** What is known of one range's group, on all stores. */
+/** The recorded history of one range's group across all stores. */
 interface GroupRecord {
   leaders: Map<number, ReplicaId>
   votes: Map<string, ReplicaId>
-  /** Of each index and term: what it holds, and the term before it. */
+  /** The content and preceding term of each (index, term). */
   entries: Map<string, string>
-  /** What sole voters have appended, by index: with its effects it need not come to the disk. */
+  /**
+   * Entries appended by single voters, by index. They may never reach the disk, because their results are written
+   * instead.
+   */
   sole: Map<number, Entry>
-  /** From {@link FIRST_INDEX} + 1 on. */
+  /** The committed entries, starting at {@link FIRST_INDEX} + 1. */
   committed: Committed[]
-  /** By which configuration and in which term entries were committed that nobody has handed out. */
+  /** The configuration and term under which entries were committed that no Ready has returned yet. */
   committedBy: { upTo: number; config: ConfState; term: number }[]
   stores: Map<ReplicaId, string>
 }
 
 export interface ConsensusOptions {
-  /** What is on a store's disk for good; of a disk that was lost, what was on it then. */
+  /** Returns a store's durable state; for a lost disk, its state when it was lost. */
   disk(store: string): DiskView | undefined
-  /** Its disk was lost: it votes no more. */
+  /** Whether the store's disk was lost, so that it no longer votes. */
   lost(store: string): boolean
-  /** The first time that an entry is handed out as committed anywhere. */
+  /** Called the first time that any replica reports an entry as committed. */
   committed(range: string, entry: Entry): void
 }
 
 /**
- * Watches all groups, and throws at the first Ready, packet or write that breaks one of Raft's properties. Names as in
- * the paper's figure 3; see `README.md` for the list.
+ * Checks all Raft groups, and throws at the first Ready, packet or write that violates a Raft property. The properties
+ * are named as in figure 3 of the Raft paper; `run.ts` lists all invariants.
  */
 export class Consensus {
   elections = 0
   commits = 0
   readonly #options: ConsensusOptions
   readonly #groups = new Map<string, GroupRecord>()
-  /** Groups that led when something was last taken from them. */
+  /** The groups that were leaders at their last Ready. */
   readonly #leading = new WeakMap<Group, Status>()
 
   constructor(options: ConsensusOptions) {
     this.#options = options
   }
 
-  /** The last index of the range that is known to be committed. */
+  /** Returns the range's highest known commit index. */
   committedIndex(range: string): number {
     return FIRST_INDEX + (this.#groups.get(range)?.committed.length ?? 0)
   }
 
-  /** What was on a store's disk is lost: the replicas that it had are known by `ghost` from now on. */
+  /** Records that a store's disk lost data. Its former replicas are tracked under the name `ghost` from now on. */
   lost(store: string, ghost: string): void {
     for (const { stores } of this.#groups.values()) {
       for (const [replica, place] of stores) if (place === store) stores.set(replica, ghost)
@@ -68,7 +71,7 @@ export class Consensus {
   ready(store: string, range: string, group: Group, ready: Ready, before: Status, after: Status): void {
     const record = this.#of(range)
     record.stores.set(group.replica, store)
-    // It may have lost the leadership in this very turn, and have committed something before.
+    // A leader may have committed entries and then stepped down within the same Ready.
     const led = before.role === 'leader' ? before : this.#leading.get(group)
     if (led !== undefined) noteCommit(record, before.commit, led)
     this.#checkEntries(range, record, group, ready, before)
@@ -87,12 +90,12 @@ export class Consensus {
     } else this.#leading.delete(group)
   }
 
-  /** What a store sends is checked when it leaves: what it promises must be on its disk by then. */
+  /** Checks outgoing packets: the state that they report must already be on the sender's disk. */
   sent(from: string, to: string, packets: readonly Packet[]): void {
     for (const packet of packets) if (packet.type === 'raft') this.#checkMessage(from, to, packet.range, packet.message)
   }
 
-  /** A hard state that is about to be written over another one of the same replica. */
+  /** Checks that a replica's new hard state does not regress. */
   checkState(store: string, range: string, before: HardState, after: HardState): void {
     const revoted = after.term === before.term && before.vote !== null && after.vote !== before.vote
     if (after.term >= before.term && !revoted) return
@@ -175,7 +178,7 @@ export class Consensus {
     this.#options.committed(range, entry)
   }
 
-  /** A sole voter had it on disk, applied, and died before it could hand it out. */
+  /** Records entries that a single voter persisted and applied, but crashed before reporting as committed. */
   #adopt(range: string, record: GroupRecord, { log }: Group, { applied, term }: Status): void {
     for (let index = this.committedIndex(range) + 1; index <= applied; index++) {
       const entry = index < log.firstIndex() ? record.sole.get(index)! : log.entries(index, index + 1, 0)[0]!
@@ -184,7 +187,7 @@ export class Consensus {
     }
   }
 
-  /** Committed is durable: on the disks of a majority, in both halves of the configuration. */
+  /** Checks that a committed entry is on the disks of a majority of each half of the configuration. */
   #checkDurable(range: string, record: GroupRecord, entry: Entry, config: ConfState): void {
     for (const half of [config.voters, config.outgoing]) {
       const holders = half.filter((id) => holds(this.#disk(record, id), range, entry))
@@ -195,7 +198,9 @@ export class Consensus {
     }
   }
 
-  /** Leader completeness, seen from before: nobody without the entry could be elected by what is on the disks. */
+  /**
+   * Checks leader completeness in advance: given the disks' contents, no replica without the entry could be elected.
+   */
   #checkFinal(range: string, record: GroupRecord, entry: Entry, { voters, outgoing }: ConfState): void {
     for (const id of new Set([...voters, ...outgoing])) {
       const disk = this.#disk(record, id)
@@ -233,7 +238,8 @@ export class Consensus {
         const disk = this.#options.disk(from)
         const stored = endOf(disk, range)
         if (!message.accepted || (stored !== null && stored.index >= message.index)) return
-        // Of a term that is over: it held the entry when it voted since, and whoever has replaced it was elected without it.
+        // An acknowledgement from an earlier term is harmless: the replica had the entry when it later voted, so a
+        // leader that replaced it was elected without it.
         if ((disk?.ranges.get(range)?.hardState?.term ?? 0) > message.term) return
         throw new Violation(`Durable before it is answered: ${from} says that it has ${range} ${message.index}`)
       }
@@ -283,8 +289,8 @@ function contentOf({ type, data, change }: Entry): string {
 }
 
 /**
- * Who has made the range a part of another one had acknowledged entries that its leader commits later: they come after the
- * one that froze it, and mean nothing; what came before is in the other range.
+ * Whether a disk has the entry. A store that has merged the range away counts too: entries before the freeze are in the
+ * merged range, and later ones have no effect.
  */
 function holds(disk: DiskView | undefined, range: string, { index, term }: Entry): boolean {
   const found = disk?.ranges.get(range)
@@ -293,7 +299,7 @@ function holds(disk: DiskView | undefined, range: string, { index, term }: Entry
   return found.compacted.index >= index || disk.term(range, index) === term
 }
 
-/** Where a replica's log ends, as it votes; null where it does not vote. */
+/** Returns the log position that a replica votes with, or null if it does not vote. */
 function endOf(disk: DiskView | undefined, range: string): { index: number; term: number; emptied: boolean } | null {
   const found = disk?.ranges.get(range)
   if (disk === undefined || found === undefined || found.hardState === null) return null

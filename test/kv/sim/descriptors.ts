@@ -9,27 +9,27 @@ interface Applied {
   hash: number
 }
 
-/** Watches what stores write about their ranges: descriptors, replica numbers, applied states. */
+/** Checks the descriptors, replica ids and applied states that stores write. */
 export class Descriptors {
   splits = 0
   changes = 0
-  /** By range and epoch. */
+  /** All descriptors seen, by range and epoch. */
   readonly #known = new Map<string, RangeDescriptor>()
-  /** Of each range, those of one boundary's version and all others, by rising epoch of replicas. */
+  /** The descriptors of each range, in order of replica set version. */
   readonly #histories = new Map<string, RangeDescriptor[]>()
   readonly #latest = new Map<string, RangeDescriptor>()
-  /** They became a part of a neighbour. */
+  /** The ranges that were merged into a neighbour. */
   readonly #merged = new Set<string>()
   readonly #applied = new Map<string, Applied>()
-  /** Of each store and range, the last one written. */
+  /** The last descriptor written, by store and range. */
   readonly #written = new Map<string, RangeDescriptor>()
 
-  /** The newest of each range. */
+  /** The newest descriptor of each range. */
   get latest(): readonly RangeDescriptor[] {
     return [...this.#latest.values()]
   }
 
-  /** Records of these ranges have landed on a store. */
+  /** Checks the records of the `touched` ranges after a store has written them. */
   landed(store: string, view: DiskView, touched: ReadonlySet<string>): void {
     let moved = false
     for (const id of touched) {
@@ -43,7 +43,7 @@ export class Descriptors {
     this.#checkOverlaps(store, view, touched)
   }
 
-  /** Forgets what was written and lost again. */
+  /** Forgets a restarted store's descriptors, because its unsynced writes may be lost. */
   restarted(store: string): void {
     for (const key of this.#written.keys()) if (key.startsWith(`${store} `)) this.#written.delete(key)
   }
@@ -57,7 +57,7 @@ export class Descriptors {
     }
   }
 
-  /** True where a boundary has moved. */
+  /** Records and checks a descriptor. Returns true if a boundary has moved. */
   #takeDescriptor(store: string, descriptor: RangeDescriptor): boolean {
     const { id, epoch } = descriptor
     const before = this.#written.get(`${store} ${id}`)
@@ -81,7 +81,7 @@ export class Descriptors {
     return moved
   }
 
-  /** Whom a range covers now is a part of it, where it is of an older generation. */
+  /** Marks the ranges with an older version that this descriptor covers as merged. */
   #takeOver(descriptor: RangeDescriptor): void {
     for (const other of this.latest) {
       if (other.id === descriptor.id || other.epoch.version >= descriptor.epoch.version) continue
@@ -91,7 +91,7 @@ export class Descriptors {
     }
   }
 
-  /** Numbers that come are above all that there were; a number stays with its store. */
+  /** Checks that new replica ids exceed all earlier ones, and that an id never changes its store. */
   #checkReplicas(descriptor: RangeDescriptor): void {
     const { id, epoch } = descriptor
     const history = this.#histories.get(id) ?? []

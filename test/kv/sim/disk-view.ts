@@ -15,12 +15,12 @@ import {
 export const SERVICE = 'inbox'
 const STATE_MARK = 0x73
 
-/** Whether a key of family `raft` is that of a log's state. */
+/** Whether a key in the `raft` family holds a log's hard state. */
 export function isState(key: Uint8Array): boolean {
   return key.at(-1) === STATE_MARK && key.indexOf(0) === key.length - 2
 }
 
-/** What a disk holds of one range. */
+/** One range's records on a disk. */
 export interface DiskRange {
   hardState: HardState | null
   compacted: { index: number; term: number }
@@ -32,7 +32,7 @@ export interface DiskRange {
   newcomer: NewcomerRecord | null
   installing: boolean
   gone: number
-  /** The range is a part of another one here. */
+  /** Whether the disk records the range as merged into another. */
   absorbed: boolean
 }
 
@@ -41,7 +41,7 @@ const EMPTY: Omit<DiskRange, 'terms'> = {
   ...{ installing: false, gone: 0, absorbed: false },
 }
 
-/** What a disk holds of all ranges, kept by what is written to it: read as anybody could, who knows the formats. */
+/** An independent view of a disk's ranges, built by decoding its writes. */
 export class DiskView {
   readonly ranges = new Map<string, DiskRange>()
 
@@ -51,7 +51,7 @@ export class DiskView {
     this.#families = families
   }
 
-  /** All that is there. */
+  /** Loads the engine's whole contents. */
   load(engine: Engine): void {
     this.ranges.clear()
     for (const family of this.#families) {
@@ -63,7 +63,7 @@ export class DiskView {
     }
   }
 
-  /** The ranges whose descriptor, applied state or the like has changed. */
+  /** Applies a batch. Returns the ranges whose metadata changed. */
   apply(batch: Batch): Set<string> {
     const touched = new Set<string>()
     for (const { family, write } of batch.writes) {
@@ -74,7 +74,7 @@ export class DiskView {
     return touched
   }
 
-  /** The term of the entry at `index`; null where it is not there, or compacted away. */
+  /** Returns the term of the entry at `index`, or null if it is missing or compacted. */
   term(range: string, index: number): number | null {
     const found = this.ranges.get(range)
     if (found === undefined) return null

@@ -7,11 +7,29 @@ import { type Fault, LETTERS, MOVING, oneOf, type Plan } from './plan.ts'
 import type { StoreWorld } from './store-world.ts'
 
 const REPAIR_MS = 400
-/** How long gossip takes to tell that a store may be dead. */
+/** How long gossip takes to suspect a dead store. */
 const SUSPECT_MS = 2_000
 const ignore = (): void => {}
 
-/** Does to the stores what the plan says, until it is told to stop; then undoes what can be undone. */
+/**
+ * Injects the plan's faults until it is stopped, and then heals what can be healed.
+ *
+ * - `crash`: one store restarts within 4 s and loses any number of unsynced batches. `power loss` does that to all
+ *   stores.
+ * - `pause`: a store and its disk stall for seconds, and then process everything that arrived meanwhile.
+ * - Partitions are symmetric, asymmetric, partial, flapping or bridged by one store. `deserted leader` isolates a
+ *   leader with some clients.
+ * - `slow disk`: up to 0.6 s per batch. `hung disk`: up to 5 s. `full disk`: commands that need space are rejected for
+ *   a while.
+ * - `failed disk`: a write fails, and the store stops and restarts. `wiped disk`: the store never returns and is
+ *   replaced.
+ * - `damaged log`: a disk loses its last 1 to 8 synced batches, and the store detects it. `damaged state`: a snapshot
+ *   chunk is corrupted.
+ * - `clock jump`: one store's clock moves by up to an hour in either direction.
+ * - Membership changes, splits, merges, leadership transfers and false suspicions happen during all of these.
+ *
+ * Corrupt files and a completely full disk are not simulated here; see `test/durability` and `test/kv/engine`.
+ */
 export class Faults {
   readonly counts: Partial<Record<Fault, number>> = {}
   readonly #plan: Plan
@@ -19,7 +37,7 @@ export class Faults {
   readonly #random: Random
   #calm = false
   #dead: readonly string[] = []
-  /** Groups have lost voters that may come back. */
+  /** Whether groups have lost voters that may be added back. */
   #thinned = false
 
   constructor(plan: Plan, it: StoreWorld) {
@@ -32,7 +50,7 @@ export class Faults {
     this.#suspectDead()
   }
 
-  /** Nothing bad from now on; what is broken is mended, but for stores that `stayDead`. */
+  /** Stops injecting faults and heals everything, except that the stores in `stayDead` stay down. */
   calm(stayDead: readonly string[]): void {
     this.#calm = true
     this.#dead = stayDead
@@ -52,7 +70,7 @@ export class Faults {
     }
   }
 
-  /** As many as may be dead without a range being without its majority. */
+  /** Returns as many stores as can be down without any range losing its quorum. */
   minority(): string[] {
     const { minorityStaysDead, meanMs } = this.#plan
     if (!minorityStaysDead || MOVING.some((fault) => meanMs[fault] !== undefined)) return []
@@ -82,7 +100,7 @@ export class Faults {
     })
   }
 
-  /** False where it could not be done now. */
+  /** Injects one fault. Returns false if it is not possible now. */
   #strike(fault: Fault): boolean {
     switch (fault) {
       case 'crash':
@@ -160,7 +178,7 @@ export class Faults {
     return true
   }
 
-  /** All ways between two parts of the world, in both directions, clients too. */
+  /** Splits stores and clients into two parts, and returns all links between them, in both directions. */
   #halves(): [string, string][] {
     const { stores, clientNames } = this.#it
     const everybody = [...stores, ...clientNames.slice(-this.#plan.clients)]
@@ -169,13 +187,13 @@ export class Faults {
     return bothWays(left, right)
   }
 
-  /** Two parts of the stores that only one of them hears both of. */
+  /** Partitions the stores into two parts that only one store connects. */
   #bridge(): boolean {
     const bridge = this.#any()
     return this.#cut(this.#halves().filter((way) => !way.includes(bridge)))
   }
 
-  /** The others hear a leader no more and look for another one; some of the clients reach it still, and it alone. */
+  /** Isolates a leader from the other stores. Some clients can reach only that leader. */
   #desert(): boolean {
     const led = this.#led()
     if (led === null) return false
@@ -237,7 +255,7 @@ export class Faults {
     return true
   }
 
-  /** The next write fails: the store ends, as a process that cannot know what its disk holds. */
+  /** Makes the next write fail, which stops the store. */
   #failDisk(): boolean {
     const store = this.#any()
     const { cluster } = this.#it
@@ -246,7 +264,10 @@ export class Faults {
     return true
   }
 
-  /** Only where all disks lost before are replaced, and every range can go on: else nothing could mend it. */
+  /**
+   * Destroys a disk, but only if earlier losses are repaired and every range keeps its quorum. Otherwise recovery would
+   * be impossible.
+   */
   #wipe(): boolean {
     const { descriptors, retired, stores } = this.#it
     const victim = this.#any()
@@ -257,7 +278,7 @@ export class Faults {
     return true
   }
 
-  /** A log loses its end, where others go on, as in {@link #wipe}. */
+  /** Drops a disk's last synced batches, under the same conditions as {@link #wipe}. */
   #damageLog(): boolean {
     const { cluster, descriptors, retired } = this.#it
     const victim = this.#any()
@@ -277,7 +298,7 @@ export class Faults {
     return true
   }
 
-  /** Whether a majority without `victim` serves the range, and knows that it is one: no change is under way. */
+  /** Whether the range has a stable configuration and a quorum without `victim`. */
   #goesOnWithout(victim: string, latest: RangeDescriptor, lost: ReadonlySet<string>): boolean {
     const { cluster } = this.#it
     const voters = latest.replicas.filter(({ role }) => role === 'voter')
@@ -321,7 +342,7 @@ export class Faults {
     return true
   }
 
-  /** Before a letter's keys, or between them. */
+  /** Splits a range before or between the keys of a random letter. */
   #split(): boolean {
     const key = bytes(`${oneOf(this.#random, [...LETTERS])}${oneOf(this.#random, ['', '', 'm'])}`)
     const range = this.#it.descriptors.latest.find(
@@ -334,7 +355,7 @@ export class Faults {
     return true
   }
 
-  /** A range takes over its right neighbour. */
+  /** Merges a random range with its right neighbour. */
   #merge(): boolean {
     const led = this.#led()
     if (led === null) return false
@@ -347,7 +368,7 @@ export class Faults {
     return true
   }
 
-  /** A range, and who believes to lead it. */
+  /** Returns a random range and a store that believes it is the leader. */
   #led() {
     const { descriptors } = this.#it
     return descriptors.latest.length === 0 ? null : this.#ledAs(oneOf(this.#random, descriptors.latest).id)
@@ -364,7 +385,7 @@ export class Faults {
     return found === undefined ? null : { store, descriptor: found.descriptor }
   }
 
-  /** What gossip says; in calm too. */
+  /** Simulates gossip's suspicion of dead stores. It continues after the faults stop. */
   #suspectDead(): void {
     const { world, cluster, stores, retired } = this.#it
     world.clock.after(SUSPECT_MS, () => {
@@ -374,7 +395,10 @@ export class Faults {
     })
   }
 
-  /** What a balancer does about disks that are lost, in calm too; and about groups of two. */
+  /**
+   * Acts as the balancer: replaces replicas on lost disks and repairs groups of two. It continues after the faults
+   * stop.
+   */
   #repairAll(): void {
     const { world, cluster, retired, descriptors, stores } = this.#it
     world.clock.after(REPAIR_MS, () => {

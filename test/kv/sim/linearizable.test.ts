@@ -23,8 +23,8 @@ const add = (value: string, result: string | null, start: number, end = NEVER): 
 
 const verdict = (...operations: Operation[]) => checkLinearizable(operations, '').verdict
 
-describe('the checker of registers', () => {
-  test('an order that explains everything', () => {
+describe('the register checker', () => {
+  test('accepts a linearizable history', () => {
     expect(verdict(put('a', 1, 2), read('a', 3, 4))).toBe('linearizable')
     expect(verdict(put('a', 1, 4), read('', 2, 3), read('a', 5, 6))).toBe('linearizable')
     expect(verdict(put('a', 1, 10), put('b', 2, 9), read('a', 3, 4), read('b', 5, 6))).toBe('linearizable')
@@ -32,18 +32,18 @@ describe('the checker of registers', () => {
     expect(verdict(add('1', '3', 1, 4), add('2', '2', 2, 3))).toBe('linearizable')
   })
 
-  test('a read that is stale, or sees what is over again', () => {
+  test('rejects a stale read, and an overwritten value that reappears', () => {
     expect(verdict(put('a', 1, 2), read('', 3, 4))).toBe('not linearizable')
     expect(verdict(put('a', 1, 10), read('a', 2, 3), read('', 4, 5))).toBe('not linearizable')
     expect(verdict(put('a', 1, 2), put('b', 3, 4), read('b', 5, 6), read('a', 7, 8))).toBe('not linearizable')
   })
 
-  test('two that both found what only one can have found', () => {
+  test('rejects two calls that cannot both have seen the same state', () => {
     expect(verdict(cas('', 'a', 'a', 1, 4), cas('', 'b', 'b', 2, 3))).toBe('not linearizable')
     expect(verdict(add('1', '1', 1, 4), add('2', '2', 2, 3))).toBe('not linearizable')
   })
 
-  test('what nobody knows may have happened, now or much later, or never', () => {
+  test('allows a call with an unknown outcome to take effect at any later time, or never', () => {
     expect(verdict(put('a', 1), read('', 2, 3), read('a', 4, 5))).toBe('linearizable')
     expect(verdict(put('a', 1), put('b', 2, 3), read('b', 4, 5))).toBe('linearizable')
     expect(verdict(put('a', 3), read('a', 1, 2))).toBe('not linearizable')
@@ -51,7 +51,7 @@ describe('the checker of registers', () => {
     expect(verdict(put('a', 1), read('a', 2, 3), put('b', 4, 5), read('a', 6, 7))).toBe('not linearizable')
   })
 
-  test('gives up beyond its bound', () => {
+  test('is undecided beyond its step limit', () => {
     const many = Array.from({ length: 12 }, (_, i) => put(`${i}`, i))
     expect(checkLinearizable([...many, read('x', 20, 21)], '', 1_000).verdict).toBe('undecided')
   })
@@ -65,20 +65,20 @@ const look = (words: string[], start: number, end: number): ListCall => ({
   ...{ kind: 'read', word: '', words, start, end, length: words.length },
 })
 
-describe('the checker of lists', () => {
-  test('calls that the list explains', () => {
+describe('the list checker', () => {
+  test('accepts calls that are consistent with the final list', () => {
     const calls = [append('a', 1, 2, 1), append('b', 3), look(['a'], 4, 5), look(['a', 'b'], 6, 7), append('c', 8)]
     expect(checkList(calls, ['a', 'b'])).toBeNull()
   })
 
-  test('what is lost, twice there, or elsewhere', () => {
+  test('rejects lost, duplicated and misplaced words', () => {
     expect(checkList([append('a', 1, 2)], [])).toContain('is lost')
     expect(checkList([], ['a', 'a'])).toContain('twice')
     expect(checkList([append('a', 1, 2, 2)], ['a'])).toContain('place 2')
     expect(checkList([look(['b'], 1, 2)], ['a', 'b'])).toContain('found "b"')
   })
 
-  test('what was asked later sees what was answered before', () => {
+  test('requires a call to see everything acknowledged before it started', () => {
     expect(checkList([append('a', 1, 2, 1), look([], 3, 4)], ['a'])).toContain('did not see')
     expect(checkList([append('a', 1, 2, 2), append('b', 3, 4, 1)], ['b', 'a'])).toContain('did not see')
     expect(checkList([look(['a'], 2, 3), look([], 4, 5), append('a', 1)], ['a'])).toContain('did not see')

@@ -1,16 +1,16 @@
-/** One call on one key. `start` and `end` are places in the order of all events. */
+/** One call on one key. `start` and `end` are event numbers. */
 export interface Operation {
   kind: 'put' | 'cas' | 'add' | 'read'
-  /** What is put; of an `add`, the number. */
+  /** The value to put, or the number to add. */
   value: string
-  /** Of a `cas`. */
+  /** The expected value of a `cas`. */
   expect: string
   start: number
-  /** Infinity: nobody knows whether it happened. */
+  /** Infinity if the outcome is unknown. */
   end: number
-  /** The answer: the value after it, of a `cas` that found another one, that. Null where `end` is Infinity. */
+  /** The value after the call, or the value that a failed `cas` found. Null if `end` is Infinity. */
   result: string | null
-  /** Of a `cas`: it found what it expected. */
+  /** Whether a `cas` found the expected value. */
   done: boolean
 }
 
@@ -18,20 +18,20 @@ export type Verdict = 'linearizable' | 'not linearizable' | 'undecided'
 
 interface Configuration {
   state: string
-  /** Calls that have had their effect and not their answer. */
+  /** Calls that have taken effect but have not returned yet. */
   early: readonly number[]
 }
 
 /**
- * Whether one order of the calls, in which each has its effect at one moment between start and end, explains all answers.
+ * Checks whether the history is linearizable.
  *
- * Goes through calls and answers as they came, with every configuration that explains what was seen until then. Effects
- * are placed as late as possible: only where an answer demands it.
+ * It scans invocations and responses in order, keeping every configuration that is consistent with the history so far.
+ * A call takes effect as late as possible, only when a response requires it.
  *
- * Source: Lowe, "Testing for linearizability", Concurrency and Computation 29(4), 2017, 5 (just-in-time), after Wing and
- * Gong, J. Parallel Distrib. Comput. 17, 1993.
+ * Source: Lowe, "Testing for linearizability", Concurrency and Computation 29(4), 2017, 5 (just-in-time), after Wing
+ * and Gong, J. Parallel Distrib. Comput. 17, 1993.
  *
- * @param stepsMax configurations looked at; beyond, the history is undecided
+ * @param stepsMax the most configurations to examine before returning 'undecided'
  */
 export function checkLinearizable(
   operations: readonly Operation[],
@@ -84,7 +84,7 @@ function nameOf({ state, early }: Configuration): string {
   return `${early.join(' ')}/${state}`
 }
 
-/** The state after the call; null where its answer says that it cannot have happened now. */
+/** Returns the state after the call, or null if its response is impossible in this state. */
 function effectOf({ kind, value, expect, result, done }: Operation, state: string): string | null {
   switch (kind) {
     case 'read':
@@ -105,22 +105,22 @@ function effectOf({ kind, value, expect, result, done }: Operation, state: strin
   }
 }
 
-/** One call on a list of words that are all different: an `append` makes it `length` long; a read found it so. */
+/** One call on a list of unique words. `length` is the list's length after an `append`, or as seen by a read. */
 export interface ListCall {
   kind: 'append' | 'read'
-  /** Of an `append`. */
+  /** The word that an `append` adds. */
   word: string
   start: number
   end: number
-  /** Null where nobody knows. */
+  /** Null if the outcome is unknown. */
   length: number | null
-  /** Of a read. */
+  /** The words that a read returned. */
   words: readonly string[]
 }
 
 /**
- * What is wrong with the calls on a list that is `final` in the end; null: nothing. The list itself is the order of all
- * appends, so that calls and answers need only be compared with it.
+ * Checks the calls on a list against its `final` contents, which give the order of all appends. Returns the violation,
+ * or null.
  */
 export function checkList(calls: readonly ListCall[], final: readonly string[]): string | null {
   const places = new Map<string, number>()
@@ -128,7 +128,7 @@ export function checkList(calls: readonly ListCall[], final: readonly string[]):
     if (places.has(word)) return `"${word}" is there twice`
     places.set(word, at + 1)
   }
-  /** By place: the list had `before` words when the call had its effect, and then `after`. */
+  /** For each call, the list's length before and after it took effect. */
   const seen: { before: number; after: number; start: number; end: number; name: string }[] = []
   for (const { kind, word, start, end, length, words } of calls) {
     if (kind === 'read') {
@@ -150,7 +150,7 @@ export function checkList(calls: readonly ListCall[], final: readonly string[]):
   return checkOrder(seen)
 }
 
-/** Who began after another one's end saw at least as much. */
+/** Checks that a call that started after another one returned saw at least as many words. */
 function checkOrder(
   seen: readonly { before: number; after: number; start: number; end: number; name: string }[],
 ): string | null {

@@ -11,8 +11,8 @@ import type {
 } from '../../../src/kv/range/coprocessor.ts'
 
 /**
- * What clients do to one key. Its value is a text: a register, a number, or a list of words; `arm` sets an alarm, which
- * the range's timed work rings: `ring` puts the alarm's name behind the list, where it is still set.
+ * A command on one key, whose value is a register, a counter or a list of words. `arm` sets an alarm. The range then
+ * schedules `ring`, which appends the alarm's name to the list if the alarm is still set.
  */
 export type Command =
   | { type: 'put'; key: string; value: string }
@@ -22,7 +22,7 @@ export type Command =
   | { type: 'arm'; key: string; word: string; dueMs: number }
   | { type: 'ring'; key: string; word: string; dueMs: number }
 
-/** `value`: after the command, of a list its length. `done`: false where a `cas` found another value. */
+/** `value` is the value after the command, or a list's length. `done` is false if a `cas` found another value. */
 export interface Response {
   done: boolean
   value: string
@@ -138,7 +138,9 @@ function alarmKey({ key, word }: { key: string; word: string }): Uint8Array {
   return bytes(`${key}${ALARM}${word}`)
 }
 
-/** All that a store has been told, as a service's memory keeps it; and whom it tells. */
+/**
+ * Mirrors a store's keys from its notifications, as a service does, and passes the notifications on to the checkers.
+ */
 export class Observer implements RangeObserver<Effect> {
   readonly state = new Map<string, string>()
   readonly #witness: Witness

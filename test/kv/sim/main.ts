@@ -1,4 +1,7 @@
-/** The command line of the simulations, of stores alone and of the whole broker: many seeds in some processes, what failed, and how much was done. */
+/**
+ * The simulation CLI (`npm run sim`). Runs many seeds of the store or broker simulation in worker processes, and
+ * reports failures and event counts.
+ */
 import { type ChildProcess, fork } from 'node:child_process'
 import { Argument, Command, InvalidArgumentError } from 'commander'
 import { LONG } from '../../world/plan.ts'
@@ -16,7 +19,7 @@ interface Given {
 const WORKERS = 2
 const WORKER = new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url)
 const PROGRESS_MS = 2_000
-/** Of a run that does not end; a usual one takes a second. */
+/** Timeout for one run. A typical run takes a second. */
 const RUN_MS_MAX = 300_000
 
 const integer = (text: string): number => {
@@ -26,13 +29,13 @@ const integer = (text: string): number => {
 }
 
 const command = new Command('sim')
-  .description('Stores, or whole brokers, under faults, by seed. Fails where a seed does; replay one with --seed.')
-  .addArgument(new Argument('[world]', 'what is simulated').choices(['stores', 'broker']).default('stores'))
-  .option('--seeds <count>', 'how many', integer, 100)
-  .option('--from <seed>', 'the first one', integer, 1)
-  .option('--seed <seed>', 'this one alone', integer)
-  .option('--nodes <count>', 'stores or nodes in each run; default by the seed', integer)
-  .option('--long', 'of the broker: nodes are away for longer than a node lease')
+  .description('Simulate stores or whole brokers under faults. Exits with 1 if a seed fails; replay it with --seed.')
+  .addArgument(new Argument('[world]', 'what to simulate').choices(['stores', 'broker']).default('stores'))
+  .option('--seeds <count>', 'number of seeds to run', integer, 100)
+  .option('--from <seed>', 'first seed', integer, 1)
+  .option('--seed <seed>', 'run only this seed', integer)
+  .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed)', integer)
+  .option('--long', 'broker only: keep nodes offline for longer than a node lease')
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
 const { seeds, from, seed, nodes, long, workers } = command.opts<Given>()
@@ -58,7 +61,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }
 
-/** Runs seeds in one process until none is left; in another one after a run that did not end. */
+/** Runs seeds in one worker process until none is left, replacing the process after a timeout. */
 async function work(): Promise<void> {
   let child: ChildProcess | null = null
   for (let at = todo.shift(); at !== undefined; at = todo.shift()) {

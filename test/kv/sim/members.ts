@@ -3,7 +3,7 @@ import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import type { ReplicaChange } from '../../../src/kv/store/lifecycle/replica-change.ts'
 import { oneOf } from './plan.ts'
 
-/** Any change of a range's replicas that an operator or a balancer might make; null: none comes to mind. */
+/** Returns a random replica change that an operator or balancer might make, or null if there is none. */
 export function anyChange(
   { replicas }: RangeDescriptor,
   stores: readonly string[],
@@ -23,7 +23,7 @@ export function anyChange(
   if (learners.length > 0) {
     const learner = oneOf(random, learners)
     ways.push([is('none')(learner)], [is('voter')(learner)])
-    // One for another, in one step.
+    // Replace a voter with a learner in one step.
     ways.push([is('voter')(learner), is('none')(oneOf(random, voters))])
     ways.push([is('voter')(learner), is('learner')(oneOf(random, voters))])
   }
@@ -36,7 +36,7 @@ export function anyChange(
   return ways.length === 0 ? null : oneOf(random, ways)
 }
 
-/** The next step by which a range gets rid of replicas on disks that are lost; null: there are none. */
+/** Returns the next change that removes a range's replicas on lost disks, or null if it has none. */
 export function repair(
   { replicas }: RangeDescriptor,
   lost: ReadonlySet<string>,

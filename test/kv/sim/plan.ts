@@ -1,6 +1,6 @@
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 
-/** What can go wrong, or be done, while clients go on. */
+/** The faults and operations that can occur while clients are running; see `faults.ts`. */
 export const FAULTS = [
   'crash',
   'power loss',
@@ -29,35 +29,37 @@ export const FAULTS = [
 ] as const
 export type Fault = (typeof FAULTS)[number]
 
-/** One run, decided by its seed. */
+/** The parameters of one run, derived from its seed. */
 export interface Plan {
   seed: number
   stores: number
-  /** The stores on which the service begins. */
+  /** The number of stores that hold the initial ranges. */
   voters: number
   splits: readonly string[]
   clients: number
   durationMs: number
-  /** Mean time between two of a kind; absent = never. */
+  /** The mean interval of each fault. An absent fault never occurs. */
   meanMs: Partial<Record<Fault, number>>
   lossPercent: number
   duplicatePercent: number
   delayMsMax: number
-  /** Packets cross as bytes. */
+  /** Whether packets are serialized and decoded. */
   codec: boolean
-  /** What clients say and hear may be lost, doubled and overtaken. */
+  /** Whether client messages may be lost, duplicated and reordered. */
   clientDatagrams: boolean
-  /** Of a log, beyond what is needed. */
+  /** The bytes of log retained beyond what replicas need. */
   logBytes: number
-  /** Of entries in one append; one always fits. */
+  /** Maximum bytes of entries per append. */
   appendBytesMax: number
-  /** Shortest election timeout, in ticks; a group sleeps after half as long again. Null: both as shipped. */
+  /**
+   * The minimum election timeout in ticks; a group quiesces after 1.5 times that. Null selects the production defaults.
+   */
   electionTicks: number | null
-  /** When all is healed, as many as may stay dead do at first. */
+  /** Whether a minority of the stores stays down at first after healing. */
   minorityStaysDead: boolean
 }
 
-/** Mean times where a fault is in the plan at all, in ms of simulated time. */
+/** The mean interval of each fault that a plan includes, in ms of simulated time. */
 const MEANS: Record<Fault, number> = {
   crash: 2_400,
   'power loss': 9_000,
@@ -84,10 +86,10 @@ const MEANS: Record<Fault, number> = {
   transfer: 1_000,
   'client restart': 4_800,
 }
-/** Of faults that each plan has. */
+/** The fraction of the faults that each plan includes. */
 const SHARE = 0.55
 
-/** While these may be under way, nobody knows who is needed. */
+/** Faults that change replica sets, so that it is unknown which stores a quorum needs. */
 export const MOVING: readonly Fault[] = ['membership', 'wiped disk', 'damaged log']
 
 export const LETTERS = 'abcdefgh'

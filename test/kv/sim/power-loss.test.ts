@@ -5,14 +5,14 @@ import { converge, progress, watched } from './run.ts'
 import { StoreWorld } from './store-world.ts'
 import { Violation } from './violation.ts'
 
-/** ROUNDS says how many: each is an outage, in the midst of writes. */
+/** The number of outages, each during writes. The full test uses ROUNDS=50. */
 const ROUNDS = Number(process.env.ROUNDS ?? 6)
 const TEST_MS_MAX = 60_000 + 10_000 * ROUNDS
 
-/** Whose power goes; any number of the batches that were not synced reached the disk, in their order. */
+/** Which stores lose power. An arbitrary prefix of their unsynced batches survives. */
 type Outage = 'one store' | 'all stores'
 
-/** Batches that were under way in the outages. */
+/** Runs the outages. Returns the number of batches that were in flight during them. */
 async function outages(outage: Outage, rounds: number): Promise<number> {
   const plan = planOf(1, { stores: 3, voters: 3, clients: 3, meanMs: {}, lossPercent: 0, duplicatePercent: 0 })
   const it = new StoreWorld({ ...plan, splits: ['d'], delayMsMax: 5, electionTicks: null, clientDatagrams: false })
@@ -47,7 +47,7 @@ test.each(['one store', 'all stores'] as const)(
 )
 
 test(
-  'where nothing is synced, outages of all stores are seen',
+  'without syncs, an outage of all stores is caught losing data',
   async () => {
     const undo = BUGS['batches are not synced']!.plant()
     try {

@@ -4,21 +4,34 @@ import { StoreWorld } from './store-world.ts'
 import { Violation } from './violation.ts'
 
 /**
- * A healed majority answers a write to every range within this, in ms of simulated time: 30 s until a replica gives up a
- * state whose sender is dead, and takes part in votes again, and some rounds of elections.
+ * A healed quorum must acknowledge a write to every range within this simulated time. It allows 30 s for a replica to
+ * abort a snapshot from a dead sender and vote again, plus a few elections.
  */
 const PROGRESS_MS_MAX = 50_000
-/** After that, all replicas are the same within this: timed work alone may be late by 60 s after a clock has jumped. */
+/** All replicas must then converge within this time. Scheduled commands alone can be 60 s late after a clock jump. */
 const CONVERGE_MS_MAX = 120_000
 
 export interface RunOptions extends Partial<Plan> {
   staleReads?: boolean
 }
 
-/** What happened in a run, by name. */
+/** The number of times each event occurred in a run. */
 export type Counts = Record<string, number>
 
-/** One run from its seed: faults and clients, then calm. Throws at the first broken promise. */
+/**
+ * Runs one seed: the production store and clients on 3 to 7 simulated machines, under faults and then healed. Replay a
+ * seed with `npm run sim -- --seed 42`. Throws at the first violation of these invariants:
+ *
+ * - `consensus.ts`: the properties of figure 3 of the Raft paper. Terms and votes never regress, votes and entries are
+ *   durable before they are acknowledged, and committed entries are on the disks of a quorum.
+ * - `descriptors.ts`: ranges tile the key space, epochs increase, replica ids are never reused, no store holds a key
+ *   twice, and all replicas have the same state at the same index.
+ * - `clients.ts`: registers, counters and lists are linearizable, each client's appends keep their order, and alarms
+ *   fire once.
+ * - `states.ts`: a state loaded from disk or from a snapshot equals the state at exactly its applied index.
+ * - After healing, every range makes progress, all replicas converge, and no store keeps a removed replica or foreign
+ *   keys.
+ */
 export function run(seed: number, options: RunOptions = {}): Promise<Counts> {
   const { staleReads = false, ...given } = options
   const plan = planOf(seed, given)
@@ -26,7 +39,7 @@ export function run(seed: number, options: RunOptions = {}): Promise<Counts> {
   return watched(it, () => live(it, plan))
 }
 
-/** What a store throws when a batch has landed is thrown inside of a promise. */
+/** Runs `live`, and also fails on errors that a store throws inside a promise callback when a batch completes. */
 export async function watched<Result>(it: StoreWorld, live: () => Promise<Result>): Promise<Result> {
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
@@ -51,7 +64,7 @@ async function live(it: StoreWorld, plan: Plan): Promise<Counts> {
   return { ...it.counts, ...faults.counts, simulatedMs: Math.round(it.world.elapsedMs) }
 }
 
-/** Every list takes a word again, and soon. */
+/** Checks that every list accepts an append within the time limit. */
 export async function progress(it: StoreWorld): Promise<void> {
   let answered = false
   it.clients.probe(() => {
@@ -62,21 +75,21 @@ export async function progress(it: StoreWorld): Promise<void> {
   )
 }
 
-/** All come to the same, which is what clients were told. */
+/** Checks that all replicas converge on a state that is consistent with the client history. */
 export async function converge(it: StoreWorld): Promise<void> {
   await within(it, CONVERGE_MS_MAX, 'All replicas become the same', () =>
-    it.clients.underWay > 0 ? `${it.clients.underWay} calls are under way` : it.difference(),
+    it.clients.underWay > 0 ? `${it.clients.underWay} calls are pending` : it.difference(),
   )
-  await it.world.run(LAND_MS)
+  await it.world.run(PERSIST_MS)
   const keys = it.checkEnd()
   it.clients.check((key) => keys.get(key) ?? '')
 }
 
 const LOOK_MS = 100
-/** What is applied has landed by then, where nothing is slow. */
-const LAND_MS = 200
+/** Time for applied entries to reach a healthy disk. */
+const PERSIST_MS = 200
 
-/** Waits until nothing is missing; looks now and then. */
+/** Polls until `missing` returns null, and throws a Violation after `ms`. */
 async function within(it: StoreWorld, ms: number, promise: string, missing: () => string | null): Promise<void> {
   const { world } = it
   const endMs = world.elapsedMs + ms

@@ -3,10 +3,10 @@ import { afterAll, expect, test } from 'vitest'
 import { type Counts, run } from './run.ts'
 
 const SEEDS = 100
-/** Base of the seeds that depend on the commit, above those that people use by hand. */
+/** The lowest commit-derived seed. Smaller seeds are left for manual runs. */
 const FROM = 100_000
 
-/** Another hundred for each commit; SEEDS says how many, SEED which one alone. */
+/** Returns 100 seeds derived from the current commit. SEEDS sets their number, and SEED selects a single one. */
 function seeds(): number[] {
   const { SEED, SEEDS: count } = process.env
   if (SEED !== undefined) return [Number(SEED)]
@@ -25,17 +25,17 @@ function commit(): string {
 const sums: Counts = {}
 let runs = 0
 
-test.each(seeds())('nothing that a store promises is broken, and a healed majority goes on, seed %i', async (seed) => {
+test.each(seeds())('no store invariant is violated, and a healed quorum makes progress, seed %i', async (seed) => {
   const counts = await run(seed)
   runs++
   for (const [name, count] of Object.entries(counts)) sums[name] = (sums[name] ?? 0) + count
 })
 
-test('a store that has a merge and a split behind it on their way to a slow disk makes the child once', async () => {
+test('a merge followed by a split, both waiting for a slow disk, creates the child once', async () => {
   await run(522_749)
 })
 
-/** A world in which nothing happens proves nothing: how often each must have been, in 100 runs. */
+/** The minimum count of each event per 100 runs, to prove that the simulation exercises it. */
 const LEAST: Counts = {
   answered: 25_000,
   reads: 4_000,

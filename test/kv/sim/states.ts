@@ -7,11 +7,11 @@ import { text } from './logic.ts'
 import { Violation } from './violation.ts'
 
 interface State {
-  /** Of the last entry with writes that anybody was told of; null: it is not known yet. */
+  /** The index of the last entry with writes that any observer has seen; null if unknown. */
   index: number | null
   keys: Map<string, number>
   digest: number
-  /** By index, rising: the digest from there on. */
+  /** The state digest from each index onwards, in index order. */
   history: { index: number; digest: number }[]
 }
 
@@ -24,20 +24,23 @@ interface Move {
 type BoundaryEntry = SplitEntry | Extract<MergeEntry, { type: 'merge-commit' }>
 
 /**
- * The keys of every range as the committed entries make them, by what stores tell their observers: what a store finds on
- * its disk, or in a snapshot, must be the state at exactly the index that it says.
+ * Tracks each range's expected state from observer notifications, and checks that a state loaded from disk or from a
+ * snapshot matches it at exactly its applied index.
  */
 export class States {
-  /** States compared. */
+  /** The number of states compared. */
   checks = 0
   merges = 0
   readonly #states = new Map<string, State>()
-  /** Entries that move a boundary where they count, which the first one who is told knows; by the other range. */
+  /**
+   * Committed split and merge entries, by the other range's id. The first observer notification shows which one took
+   * effect.
+   */
   readonly #moves = new Map<string, Move[]>()
-  /** They are no more: what commits their merge again counts for nothing. */
+  /** The ranges that were merged away. A further merge commit for them has no effect. */
   readonly #merged = new Set<string>()
 
-  /** Such an entry is committed. */
+  /** Records a committed split or merge entry. */
   committed(range: string, index: number, entry: BoundaryEntry): void {
     const other = entry.type === 'split' ? entry.child : entry.right.id
     const moves = this.#moves.get(other) ?? []
@@ -45,7 +48,7 @@ export class States {
     moves.push({ range, index, entry })
   }
 
-  /** Somebody is told that a range ended where `child` begins. */
+  /** Handles an observer's notification that `child` was split off. */
   split(child: string): void {
     for (const { range, index, entry } of this.#taken(child)) {
       const parent = this.#of(range)
@@ -63,10 +66,10 @@ export class States {
     }
   }
 
-  /** Somebody is told that `right` is a part of its neighbour now. */
+  /** Handles an observer's notification that `right` was merged into its neighbour. */
   merged(right: string): void {
     const last = this.#taken(right).reduce<Move | null>((best, each) => {
-      // Of those of one attempt the first one counts.
+      // Of the commits for one attempt, the first takes effect.
       return best === null || versionOf(each) > versionOf(best) ? each : best
     }, null)
     if (last === null || this.#merged.has(right)) return
@@ -93,12 +96,12 @@ export class States {
     see(state, index)
   }
 
-  /** A replica was opened, whose applied index is `index`. */
+  /** Checks the state of a replica that was opened at the applied index `index`. */
   opened(store: string, { id }: RangeDescriptor, index: number, reader: Reader): void {
     const state = this.#of(id)
     const found = read(reader)
     if (state.index === null || state.index < index) {
-      // A sole voter had it on disk, and died before it could tell anybody.
+      // A single voter persisted this state and crashed before notifying its observer.
       const { keys, digest } = found
       Object.assign(state, { index, keys, digest, history: [{ index, digest }] })
       return
@@ -127,7 +130,7 @@ export class States {
   }
 }
 
-/** The generation in which the right one was to be taken over. */
+/** Returns the boundary version of the right range in a merge entry. */
 function versionOf({ entry }: Move): number {
   return entry.type === 'merge-commit' ? entry.right.epoch.version : 0
 }
@@ -165,7 +168,7 @@ export function read(reader: Reader): { keys: Map<string, number>; digest: numbe
   return { keys, digest }
 }
 
-/** Mixed, since sums of checksums alone would not see values that changed places. Finalizer of MurmurHash3. */
+/** Hashes a pair with the MurmurHash3 finalizer, because a plain sum of checksums would miss swapped values. */
 function hashOf(key: string, value: Uint8Array): number {
   let h = crc32(value, crc32(key))
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b)

@@ -21,25 +21,25 @@ import { watchReadys } from './taps.ts'
 import { Violation } from './violation.ts'
 import { WatchedEngine } from './watched-engine.ts'
 
-/** What is known of one store's disk. */
+/** The checkers' view of one store's disk. */
 interface Disk {
-  /** What no crash takes away. */
+  /** The state that survives a crash. */
   durable: DiskView
-  /** What can be read. */
+  /** The readable state. */
   landed: DiskView
-  /** Landed since the last sync. */
+  /** The batches written since the last sync. */
   unsynced: Batch[]
-  /** As last handed to the engine, by range. */
+  /** The hard state last submitted to the engine, by range. */
   hardStates: Map<string, HardState>
 }
 
-/** Durable batches that a damaged log loses, at most. */
+/** The most durable batches that a damaged log loses. */
 const TORN_MAX = 8
-/** The second byte of an entry that moves a boundary: a split, or a merge's commit. */
+/** The type bytes of the entries that move a boundary: split and merge commit. */
 const MOVES = [1, 3]
 const hex = (data: Uint8Array): string => Buffer.from(data).toString('hex')
 
-/** Stores, their clients, and everybody who watches them. */
+/** The simulated stores, their clients and the checkers. */
 export class StoreWorld {
   readonly world: World
   readonly cluster: SimulatedCluster<Command, Response, Query, string, Effect>
@@ -47,21 +47,21 @@ export class StoreWorld {
   readonly consensus: Consensus
   readonly descriptors = new Descriptors()
   readonly states = new States()
-  /** Stores that hold something; without those whose disk was lost. */
+  /** The current stores, excluding those whose disk was lost. */
   readonly stores: string[] = []
-  /** Their disks were lost: they never come back. */
+  /** The stores whose disk was lost. They never return. */
   readonly retired = new Set<string>()
-  /** Clients' places on the network. */
+  /** The clients' network addresses. */
   readonly clientNames: string[] = []
-  /** Their disks are nearly full. */
+  /** The stores whose disk is almost full. */
   readonly full = new Set<string>()
-  /** The next chunk of a state arrives with a wrong byte. */
+  /** Whether to corrupt the next snapshot chunk. */
   damagesNext = false
-  /** Told when a store's disk has failed. */
+  /** Called when a store's disk has failed. */
   diskFailed: (store: string) => void = () => {}
   readonly #disks = new Map<string, Disk>()
   readonly #engines = new Map<string, SimulatedEngine>()
-  /** Disks of which the end was lost, as they had been; and the replicas on them, by range. */
+  /** The names under which the former contents of damaged disks are tracked. */
   readonly #ghosts = new Set<string>()
   #forgotten: { id: string; replica: number }[] = []
   #snapshots = 0
@@ -132,7 +132,7 @@ export class StoreWorld {
     }
   }
 
-  /** A machine with an empty disk. */
+  /** Adds a store with an empty disk. */
   addStore(): string {
     const name = `s${this.stores.length + this.retired.size + 1}`
     this.stores.push(name)
@@ -140,14 +140,14 @@ export class StoreWorld {
     return name
   }
 
-  /** A disk is lost with all that was on it; its store never comes back. */
+  /** Destroys a store's disk. The store never returns. */
   loseDisk(store: string): void {
     this.cluster.crash(store)
     this.retired.add(store)
     this.stores.splice(this.stores.indexOf(store), 1)
   }
 
-  /** A group counts a replica that a disk has lost. */
+  /** Whether any group still includes a replica that a disk has lost. */
   get mourns(): boolean {
     const { latest } = this.descriptors
     const counts = ({ id, replica }: { id: string; replica: number }) =>
@@ -157,8 +157,8 @@ export class StoreWorld {
   }
 
   /**
-   * A store dies, and its disk loses its last writes, though they were synced; it will know, and say so. Where it has nobody
-   * to ask what is missing, that disk is of no use.
+   * Crashes a store and drops its last synced writes, which it detects on restart. If it has no peers to recover from,
+   * the disk is unusable.
    */
   damageLog(store: string): void {
     const { cluster } = this
@@ -180,7 +180,7 @@ export class StoreWorld {
     this.addStore()
   }
 
-  /** What keeps the stores from being one and the same; null: nothing. */
+  /** Returns a description of how the stores differ, or null if they have converged. */
   difference(): string | null {
     const down = this.stores.find((store) => !this.cluster.up.includes(store))
     if (down !== undefined) return `${down} is down`
@@ -207,7 +207,7 @@ export class StoreWorld {
     return this.#leftovers() ?? this.#unrung()
   }
 
-  /** Once nothing differs: what is in the engines is what it should be, on all of them. Gives all keys. */
+  /** Checks the engines' contents after convergence. Returns all keys and values. */
   checkEnd(): Map<string, string> {
     const all = new Map<string, string>()
     for (const { id, service, start, end, replicas } of this.descriptors.latest) {
@@ -222,7 +222,7 @@ export class StoreWorld {
         for (const key of keys.keys()) {
           const value = text(engine.get(SERVICE, bytes(key))!)
           all.set(key, value)
-          if (memory.get(key) !== value) throw new Violation(`The observer of ${store} was told another ${key}`)
+          if (memory.get(key) !== value) throw new Violation(`The observer of ${store} has a different value for ${key}`)
         }
         seen.set(`${digest} ${this.#records(engine, service, id)}`, store)
       }
@@ -232,7 +232,7 @@ export class StoreWorld {
     return all
   }
 
-  /** Lets the run fail where `check` throws: stores shall not catch it. */
+  /** Fails the run if `check` throws, without letting the store catch the exception. */
   #guard(check: () => void): void {
     try {
       check()
@@ -241,14 +241,14 @@ export class StoreWorld {
     }
   }
 
-  /** Marks and answers of streams, as one text. */
+  /** Returns a range's client session records as text. */
   #records(engine: SimulatedEngine, service: string, id: string): string {
     const cursor = engine.cursor('meta', {})
     const lines: string[] = []
     while (cursor.next()) {
       const { range, kind } = recordOf(cursor.key, service)
       if (range !== id || (kind !== 's' && kind !== 'w')) continue
-      // Equal answers need not have equal bytes: it is the engine of the language that decides how it writes an array.
+      // Compare decoded responses, because V8 can serialize equal arrays to different bytes.
       const value = kind === 'w' ? JSON.stringify(ANSWERS.decode(cursor.value.slice())) : hex(cursor.value)
       lines.push(`${hex(cursor.key)} ${value}`)
     }
@@ -256,7 +256,7 @@ export class StoreWorld {
     return lines.join('\n')
   }
 
-  /** A store's memory and disk have the keys of its ranges, and no others. */
+  /** Checks that a store's memory and disk contain only the keys of its ranges. */
   #checkNothingElse(store: string): void {
     const own = this.cluster.store(store).ranges()
     const inside = (key: string) =>
@@ -274,7 +274,7 @@ export class StoreWorld {
     cursor.close()
   }
 
-  /** Replicas where there should be none. */
+  /** Returns a description of a replica that should have been destroyed, or null. */
   #leftovers(): string | null {
     for (const store of this.stores) {
       for (const [id, { descriptor, newcomer }] of this.#disks.get(store)!.landed.ranges) {

@@ -3,16 +3,16 @@ import type { Ready, Status } from '../../../src/kv/raft/index.ts'
 import { Group } from '../../../src/kv/store/replica/raft-group.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 
-/** Sees what the replicas of one store take from their Raft machines. */
+/** Observes the Readys of one store's replicas. */
 export interface ReadyWatcher {
-  /** `before` and `after` taking it; the store has done nothing of it yet. */
+  /** Called before the store acts on a Ready, with the Raft status before and after it was taken. */
   ready(range: string, group: Group, ready: Ready, before: Status, after: Status): void
 }
 
 const watchers = new WeakMap<Engine, ReadyWatcher>()
 const owners = new WeakMap<RangeLog, { range: string; watcher: ReadyWatcher }>()
 
-/** Tells `watcher` of all groups that live on `engine`; those of other engines are left alone. */
+/** Reports the Readys of all groups on `engine` to `watcher`. */
 export function watchReadys(engine: Engine, watcher: ReadyWatcher): void {
   watchers.set(engine, watcher)
 }

@@ -1,4 +1,4 @@
-/** A broken promise: what a simulation must never see. */
+/** Thrown when a simulation violates an invariant. */
 export class Violation extends Error {
   override name = 'Violation'
 }

@@ -1,18 +1,18 @@
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../../../src/kv/engine/engine.ts'
 
 export interface EngineWatcher {
-  /** Handed to the engine. */
+  /** Called when a batch is submitted to the engine. */
   submitted(batch: Batch): void
-  /** Readable; and, where it is synced, on disk with all before it. */
+  /** Called when a batch is readable. If it was synced, it and all earlier batches are durable. */
   landed(batch: Batch): void
-  /** On the disk. */
+  /** Returns the simulated free disk space. */
   freeBytes(): number
 }
 
-/** Of a disk that is not behind: a store looks at its space only where it is told of both. */
+/** The statistics of a disk without a backlog. A store monitors free space only if the engine reports these. */
 const NO_PRESSURE = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: 0 }
 
-/** A store's view of its disk, which tells what is written before the store hears that it is. */
+/** An engine wrapper that reports each write to the checkers before the store sees its completion. */
 export class WatchedEngine implements Engine {
   readonly persistent = true
   readonly #engine: Engine

@@ -1,18 +1,18 @@
-/** A process that runs the seeds it is sent, one after the other. */
+/** A worker process that runs the seeds it is sent, one at a time. */
 import type { Counts } from './run.ts'
 
 export interface Task {
-  /** What is simulated: stores alone, or the whole broker. */
+  /** Whether to simulate only stores or whole brokers. */
   world: 'stores' | 'broker'
   seed: number
-  /** Of its run. */
+  /** The options for the run. */
   options: object
 }
 
 export interface Outcome {
   seed: number
   counts: Counts | null
-  /** Of a run that failed. */
+  /** The error message, if the run failed. */
   error: string
   cpuMs: number
 }

@@ -51,7 +51,7 @@ export function put(family: Family, key: Uint8Array | string, value: Uint8Array 
   return { family, write: { type: 'put', key: toBytes(key), value: toBytes(value) } }
 }
 
-/** The records of a whole range. */
+/** Returns the metadata records of a complete range. */
 export function records(descriptor: RangeDescriptor = DESCRIPTOR, index = INDEX): FamilyWrite[] {
   const { id, service } = descriptor
   return [
@@ -63,7 +63,7 @@ export function records(descriptor: RangeDescriptor = DESCRIPTOR, index = INDEX)
   ]
 }
 
-/** Everything on disk but of other services, as text. */
+/** Returns the engine's contents as text, except for other services' data. */
 export function dump(engine: Engine): Map<string, string> {
   const all = new Map<string, string>()
   for (const family of ['raft', 'meta', 'inbox'] as const) {

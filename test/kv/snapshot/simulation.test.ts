@@ -15,9 +15,9 @@ import { World } from '../../sim/world.ts'
 import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, put, records, senderOf } from './fixture.ts'
 
 const KEYS = 'bcdefgx'
-/** It reached further down, and less far up. */
+/** The replica's previous boundary, which starts and ends earlier than the snapshot's. */
 const OLD = { start: bytes('aa'), end: bytes('e') }
-/** What the raft part of the host writes along. */
+/** Stands for the Raft log write that the driver adds to the first batch. */
 const EMPTIED = put('raft', 'r1\0s', 'emptied')
 const PLACED = put('raft', 'r1\0s', 'placed')
 const FOREIGN = [
@@ -28,7 +28,9 @@ const FOREIGN = [
   put('raft', 'r2\0s', 'foreign'),
 ]
 
-/** One store sends a range to another, which dies again and again, over a way that loses, damages and breaks. */
+/**
+ * Sends a range from one store to another that crashes repeatedly, over a link that loses, corrupts and disconnects.
+ */
 class Move {
   readonly world: World
   readonly source: SimulatedEngine
@@ -38,7 +40,7 @@ class Move {
   attempts = 0
   crashes = 0
   readonly #bucket: TokenBucket
-  /** Messages and batches of an attempt that is over mean nothing. */
+  /** The attempt number. Messages and batches of earlier attempts are ignored. */
   #epoch = 0
   #broken = false
 
@@ -76,12 +78,12 @@ class Move {
     const writes = { firstWrites: [EMPTIED], lastWrites: [PLACED] }
     this.receiver = new SnapshotReceiver({ offer, boundaries, ...writes, limits: LIMITS, checksum, nowMs })
     this.#broken = false
-    // What comes after the cursors were opened is not part of it.
+    // A write made after the cursors were opened must not be in the snapshot.
     void this.source.write({ writes: [put('inbox', `d-late-${this.attempts}`, 'late')], sync: true })
     this.pump()
   }
 
-  /** Moves whatever can move, and comes again. */
+  /** Advances the sender and the receiver, and schedules the next step. */
   pump(): void {
     const { sender, receiver, target } = this
     const nowMs = this.world.elapsedMs
@@ -110,7 +112,7 @@ class Move {
     return this.sender!.outcome !== null && this.receiver!.outcome !== null && this.receiver!.idle
   }
 
-  /** Kills the receiver's process. What it leaves is the old state, the new one, or a marker. */
+  /** Crashes the receiver, and checks that its disk has the old state, the new state or a marker. */
   async crash(before: Map<string, string>, after: Map<string, string>): Promise<void> {
     this.crashes++
     this.#epoch++
@@ -136,7 +138,7 @@ class Move {
     expect(left.size).toBe(FOREIGN.length + 2)
   }
 
-  /** Later, lost with all that follows, or damaged. */
+  /** Delivers a frame with a delay, corrupts it, or loses it together with all later ones. */
   #carry(frame: Uint8Array, to: 'source' | 'target'): void {
     const { random, clock } = this.world
     const epoch = this.#epoch
@@ -168,7 +170,7 @@ class Move {
   }
 }
 
-/** The range as the source shows it now, among what is not its own. */
+/** Returns the expected contents of the target: the source's range plus the unrelated data. */
 function expected(move: Move): Map<string, string> {
   const own = [...dump(move.source)].filter(([key]) => /^(inbox [b-x]|meta inbox\0r1\0)/.test(key))
   const foreign = [...dump(move.target)].filter(([, value]) => value === 'foreign')
@@ -179,7 +181,7 @@ function sorted(map: Map<string, string>): [string, string][] {
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-test.each(seeds(60))('the range is the old one, the new one, or marked, seed %i', async (seed) => {
+test.each(seeds(60))('the disk always has the old state, the new state or a marker, seed %i', async (seed) => {
   const move = new Move(seed)
   const { world } = move
   await move.fill()

@@ -17,7 +17,7 @@ import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, plenty, put, record
 const HARD = put('raft', 'r1\0s', 'term and vote')
 const PLACED = put('raft', 'r1\0s', 'term, vote, and the place')
 
-/** Of the first chunk of stream 1. */
+/** Returns the checksum of the first chunk of stream 1. */
 const sumOf = (chunk: Uint8Array) => checksum(chunk, checksumOfOffer(offerOf(1), checksum))
 
 /** The records that make the range valid. */
@@ -41,15 +41,15 @@ function receiverOf(limits: SnapshotLimits = LIMITS, offer = offerOf(1)): Snapsh
   return new SnapshotReceiver({ ...options, limits })
 }
 
-/** Of the last chunk that was sent. */
+/** The checksum of the last chunk sent. */
 let chunkSum = 0
 
-/** As a sender would say it that means what it says. */
+/** Recomputes the checksum of a modified end message. */
 function resummed(end: SnapshotMessage & { type: 'end' }): SnapshotMessage {
   return { ...end, checksum: checksumOfLast(end.last, chunkSum, checksum) }
 }
 
-/** Moves everything at once. Gives what went from the sender, changed by `change` on its way. */
+/** Runs a whole transfer, passing the sender's messages through `change`. Returns those messages. */
 function run(
   sender: SnapshotSender,
   receiver: SnapshotReceiver,
@@ -116,7 +116,7 @@ describe('a snapshot', () => {
     expect(dump(target).size).toBe(6)
   })
 
-  test('begins with a synced batch of marker and deletions, ends with one without the marker', () => {
+  test('starts with a synced batch of marker and deletions, and ends with one that removes the marker', () => {
     const target = new MemoryEngine()
     target.land({ writes: [put('inbox', 'c', 'old'), ...records()], sync: true })
     const receiver = receiverOf()
@@ -179,16 +179,16 @@ describe('the sender', () => {
     expect(one.next(101)?.type).toBe('chunk')
   })
 
-  test('gives up where nothing is heard', () => {
+  test('aborts if the receiver is silent', () => {
     const sender = senderOf(sourceEngine({}), offerOf(1), plenty())
     sender.next(0)
     expect(sender.next(1_999)).toBeNull()
-    expect(sender.next(2_000)).toEqual({ type: 'cancel', stream: 1, reason: 'nothing was heard' })
+    expect(sender.next(2_000)).toEqual({ type: 'cancel', stream: 1, reason: 'timed out waiting for the receiver' })
     expect(sender.next(2_000)).toBeNull()
     expect(sender.outcome).toBe('failed')
   })
 
-  test('hears that the receiver lives', () => {
+  test('restarts its timeout when the receiver responds', () => {
     const sender = senderOf(sourceEngine({}), offerOf(1), plenty())
     sender.next(0)
     sender.receive({ type: 'credit', stream: 1, upTo: 5 }, 1_500)
@@ -198,7 +198,7 @@ describe('the sender', () => {
     expect([chunks, sender.outcome]).toEqual([4, null])
   })
 
-  test('keeps nothing that the next move of a cursor changes', () => {
+  test('copies data that the next cursor move would overwrite', () => {
     const source = sourceEngine({ b: '1' })
     const inner = source.cursor('meta', { start: bytes('inbox\0r1\0'), end: bytes('inbox\0r1\x01') })
     const [key, value] = [new Uint8Array(64), new Uint8Array(1_000)]
@@ -229,7 +229,7 @@ describe('the sender', () => {
   test.each<[string, (sender: SnapshotSender) => void]>([
     ['at its end', (sender) => run(sender, receiverOf(), new MemoryEngine())],
     ['when it is not wanted', (sender) => sender.receive({ type: 'done', stream: 1, outcome: 'needless' }, 0)],
-    ['when the host gives up', (sender) => sender.cancel('the range is gone')],
+    ['when the driver cancels', (sender) => sender.cancel('the range is gone')],
   ])('closes its cursors once, %s', (_, end) => {
     const closed: string[] = []
     const source = sourceEngine({ b: '1' })
@@ -252,7 +252,7 @@ describe('the sender', () => {
     expect(closed.sort()).toEqual(['data', 'records'])
   })
 
-  test('knows what came of it', () => {
+  test('reports the outcome', () => {
     const needless = senderOf(sourceEngine({}), offerOf(1), plenty())
     needless.next(0)
     needless.receive({ type: 'done', stream: 1, outcome: 'needless' }, 0)
@@ -260,14 +260,14 @@ describe('the sender', () => {
     expect([needless.outcome, needless.next(0)]).toEqual(['needless', null])
     const cancelled = senderOf(sourceEngine({}), offerOf(1), plenty())
     cancelled.receive({ type: 'cancel', stream: 1, reason: 'busy' }, 0)
-    expect([cancelled.outcome, cancelled.reason]).toEqual(['failed', 'the receiver gave up: busy'])
+    expect([cancelled.outcome, cancelled.reason]).toEqual(['failed', 'the receiver cancelled: busy'])
     const early = senderOf(sourceEngine({}), offerOf(1), plenty())
     early.receive({ type: 'done', stream: 1, outcome: 'installed' }, 0)
     expect([early.outcome, early.next(0)?.type]).toEqual(['failed', 'cancel'])
   })
 })
 
-test('pairs are cut anywhere and put together again', () => {
+test('pairs can be cut at any byte and reassembled', () => {
   const pair = fc.record({
     of: fc.constantFrom('data', 'record' as const),
     key: fc.uint8Array({ maxLength: 20 }),
@@ -288,7 +288,7 @@ test('pairs are cut anywhere and put together again', () => {
   )
 })
 
-test('bandwidth is saved up to a burst, and time does not go back', () => {
+test('the token bucket fills up to its burst size, and ignores time going backwards', () => {
   const bucket = new TokenBucket(1_000, 100, 0)
   bucket.take(150, 3_600_000)
   expect(bucket.waitMs(3_600_000)).toBe(50)
@@ -298,7 +298,7 @@ test('bandwidth is saved up to a burst, and time does not go back', () => {
   expect(bucket.waitMs(3_600_051)).toBe(0)
 })
 
-describe('the receiver gives up', () => {
+describe('the receiver aborts', () => {
   type Change = (message: SnapshotMessage) => SnapshotMessage | null
   const flip = (data: Uint8Array, place = 50) => data.map((byte, at) => (at === place ? byte ^ 4 : byte))
   const chunkTwo =
@@ -314,24 +314,24 @@ describe('the receiver gives up', () => {
       resummed({ ...end, last: end.last.map((each, place) => (place === at ? { ...each, value } : each)) }),
     )
   const cases: [string, Change, string][] = [
-    ['a damaged chunk', chunkTwo((chunk) => ({ ...chunk, bytes: flip(chunk.bytes) })), 'damaged'],
-    ['a chunk that is lost', chunkTwo(() => null), 'does not follow'],
-    ['a chunk too long', chunkTwo((chunk) => ({ ...chunk, bytes: new Uint8Array(101) })), '101 bytes'],
-    ['chunks that change places', chunkTwo((chunk) => ({ ...chunk, number: 3 })), 'does not follow'],
-    ['an end too early', atEnd((end) => ({ ...end, chunks: end.chunks + 1 })), 'not all of'],
-    ['another checksum at the end', atEnd((end) => ({ ...end, checksum: 1 })), 'damaged'],
+    ['a corrupt chunk', chunkTwo((chunk) => ({ ...chunk, bytes: flip(chunk.bytes) })), 'wrong checksum'],
+    ['a lost chunk', chunkTwo(() => null), 'does not follow'],
+    ['an oversized chunk', chunkTwo((chunk) => ({ ...chunk, bytes: new Uint8Array(101) })), '101 bytes'],
+    ['reordered chunks', chunkTwo((chunk) => ({ ...chunk, number: 3 })), 'does not follow'],
+    ['a premature end', atEnd((end) => ({ ...end, chunks: end.chunks + 1 })), 'not all'],
+    ['a wrong final checksum', atEnd((end) => ({ ...end, checksum: 1 })), 'wrong checksum'],
     ['no descriptor', atEnd((end) => resummed({ ...end, last: end.last.slice(0, 2) })), 'missing'],
     [
-      'a record that was damaged',
+      'a corrupt final record',
       atEnd((end) => ({ ...end, last: end.last.map((each) => ({ ...each, value: flip(each.value, 0) })) })),
-      'its end is damaged',
+      'the end message has a wrong checksum',
     ],
-    ['a state of another place', last(0, new Uint8Array([58, 5, 6])), 'at 58, not at 57'],
-    ['a descriptor that cannot be read', last(2, new Uint8Array([9])), 'cannot be read'],
+    ['a state at another index', last(0, new Uint8Array([58, 5, 6])), 'is 58, but the offer was for 57'],
+    ['an undecodable descriptor', last(2, new Uint8Array([9])), 'cannot be decoded'],
     [
-      'a record that is not the range’s',
+      'a final record of another range',
       atEnd((end) => resummed({ ...end, last: [...end.last, { key: bytes('inbox\0r2\0d'), value: bytes('') }] })),
-      'not known',
+      'unexpected final record',
     ],
   ]
   test.each(cases)('at %s', (_, change, why) => {
@@ -347,10 +347,10 @@ describe('the receiver gives up', () => {
   })
 
   const sources: [string, ReturnType<typeof put>, string][] = [
-    ['a key of another range', put('inbox', 'a', ''), 'not of this range'],
-    ['a record of another range', put('meta', 'inbox\0r10\0sx', ''), 'not of this range'],
-    ['a record before its time', put('meta', 'inbox\0r1\0d', ''), 'before its time'],
-    ['a marker', put('meta', 'inbox\0r1\0i', ''), 'before its time'],
+    ['a key of another range', put('inbox', 'a', ''), 'outside the range'],
+    ['a record of another range', put('meta', 'inbox\0r10\0sx', ''), 'outside the range'],
+    ['a final record in a chunk', put('meta', 'inbox\0r1\0d', ''), 'arrived in a chunk'],
+    ['a marker', put('meta', 'inbox\0r1\0i', ''), 'arrived in a chunk'],
   ]
   test.each(sources)('at %s', (_, { family, write }, why) => {
     const receiver = receiverOf()
@@ -363,9 +363,9 @@ describe('the receiver gives up', () => {
   })
 
   const malformed: [string, number[], string][] = [
-    ['a pair of nothing that is known', [2], 'not known'],
-    ['a key too long', [0, 0xff, 0xff, 0x7f], 'longer than'],
-    ['keys that go back', [0, 1, 0, 0x63, 0, 1, 0, 0x62], 'after a later one'],
+    ['an unknown pair kind', [2], 'unknown pair kind'],
+    ['an oversized key', [0, 0xff, 0xff, 0x7f], 'longer than'],
+    ['keys in descending order', [0, 1, 0, 0x63, 0, 1, 0, 0x62], 'out of order'],
   ]
   test.each(malformed)('at %s', (_, list, why) => {
     const receiver = receiverOf()
@@ -374,7 +374,7 @@ describe('the receiver gives up', () => {
     expect(receiver.reason).toContain(why)
   })
 
-  test('at chunks that were not granted', () => {
+  test('at chunks beyond the credit', () => {
     const receiver = receiverOf()
     let sum = checksumOfOffer(offerOf(1), checksum)
     for (let number = 1; number <= 3; number++) {
@@ -382,7 +382,7 @@ describe('the receiver gives up', () => {
       sum = checksum(chunk, sum)
       receiver.receive({ type: 'chunk', stream: 1, number, bytes: chunk, checksum: sum }, 0)
     }
-    expect(receiver.reason).toContain('was not granted')
+    expect(receiver.reason).toContain('exceeds the granted credit')
   })
 
   const end = {
@@ -395,7 +395,7 @@ describe('the receiver gives up', () => {
   const chunk = { type: 'chunk' as const, stream: 1, number: 1, bytes: bytes('x'), checksum: sumOf(bytes('x')) }
   const half = new Uint8Array([0, 2, 0, 0x63])
   const ends: [string, (receiver: SnapshotReceiver) => void, string][] = [
-    ['two ends', (receiver) => receiver.receive(end, 0), 'ends twice'],
+    ['two ends', (receiver) => receiver.receive(end, 0), 'duplicate end message'],
     ['a chunk after the end', (receiver) => receiver.receive(chunk, 0), 'after the end'],
   ]
   test.each(ends)('at %s', (_, more, why) => {
@@ -406,29 +406,29 @@ describe('the receiver gives up', () => {
     expect(receiver.reason).toContain(why)
   })
 
-  test('where it was offered something else', () => {
+  test('if the chunks belong to another offer', () => {
     const { config, ...place } = offerOf(1).snapshot
     const snapshot = { ...place, config: { ...config, voters: [1, 3] } }
     const receiver = receiverOf(LIMITS, { ...offerOf(1), snapshot })
     receiver.receive(chunk, 0)
-    expect(receiver.reason).toBe('chunk 1 is damaged')
+    expect(receiver.reason).toBe('chunk 1 has a wrong checksum')
   })
 
-  test('at half a pair', () => {
+  test('at a truncated pair', () => {
     const receiver = receiverOf()
     const sum = sumOf(half)
     receiver.receive({ ...chunk, bytes: half, checksum: sum }, 0)
     receiver.receive({ ...end, chunks: 1, checksum: checksumOfLast(LAST, sum, checksum) }, 0)
-    expect(receiver.reason).toContain('within a pair')
+    expect(receiver.reason).toContain('in the middle of a pair')
   })
 
-  test('at last records that are too long', () => {
+  test('at oversized final records', () => {
     const receiver = receiverOf({ ...LIMITS, lastBytesMax: 50 })
     receiver.receive(end, 0)
-    expect(receiver.reason).toContain('the last records have')
+    expect(receiver.reason).toContain('the final records are too large')
   })
 
-  test('where nothing is heard, but not while its disk is busy', () => {
+  test('if the sender is silent, but not while its own disk is busy', () => {
     const receiver = receiverOf()
     expect(receiver.next(5_000)).not.toBeNull()
     expect(receiver.next(9_000)).toBeNull()
@@ -437,13 +437,13 @@ describe('the receiver gives up', () => {
     receiver.next(10_999)
     expect(receiver.outcome).toBeNull()
     receiver.next(11_000)
-    expect([receiver.outcome, receiver.reason]).toEqual(['failed', 'nothing was heard'])
+    expect([receiver.outcome, receiver.reason]).toEqual(['failed', 'timed out waiting for the sender'])
   })
 
-  test('at the sender’s word', () => {
+  test('when the sender cancels', () => {
     const receiver = receiverOf()
     receiver.receive({ type: 'cancel', stream: 1, reason: 'the leadership is lost' }, 0)
-    expect(receiver.reason).toBe('the sender gave up: the leadership is lost')
+    expect(receiver.reason).toBe('the sender cancelled: the leadership is lost')
     expect([receiver.answer()?.type, receiver.answer()]).toEqual(['credit', null])
   })
 })

@@ -37,7 +37,7 @@ describe('bytes of', () => {
   })
 
   test.each<[string, Marker]>([
-    ['a marker of everything', { replica: 2, snapshot: { index: 9, term: 1 }, boundaries: [{}] }],
+    ['a marker for the whole key space', { replica: 2, snapshot: { index: 9, term: 1 }, boundaries: [{}] }],
     [
       'a marker of two boundaries',
       { replica: 3, snapshot: { index: 300, term: 0 }, boundaries: [{ start: bytes('a') }, { end: bytes('') }] },
@@ -51,19 +51,19 @@ describe('bytes of', () => {
   })
 })
 
-describe('refused is', () => {
+describe('the decoder rejects', () => {
   const offer = (change: Partial<typeof DESCRIPTOR>) =>
     Buffer.from(encodeSnapshotMessage(offerOf(1, { ...DESCRIPTOR, ...change }))).toString('hex')
   test.each([
-    ['nothing', '', 'too early'],
+    ['nothing', '', 'unexpected end of data'],
     ['another version', '02', 'version 2'],
-    ['an unknown kind', '010901', 'not a kind'],
-    ['more than a message', '0104010909', 'does not end'],
-    ['a reason without end', '01060181 08'.replace(' ', ''), 'too early'],
-    ['too many records', '010301020311', '17 records'],
-    ['a service that is none', offer({ service: 'raft' as 'dist' }), 'not a service'],
-    ['a range without a name', offer({ id: '' }), 'not the name'],
-    ['a name that would break keys', offer({ id: 'a\0b' }), 'not the name'],
+    ['an unknown kind', '010901', 'unknown message kind'],
+    ['trailing bytes', '0104010909', 'unexpected trailing bytes'],
+    ['a truncated reason', '01060181 08'.replace(' ', ''), 'unexpected end of data'],
+    ['too many records', '010301020311', 'final records: 17'],
+    ['an unknown service', offer({ service: 'raft' as 'dist' }), 'not a service'],
+    ['an empty range id', offer({ id: '' }), 'not a valid range id'],
+    ['a range id with a zero byte', offer({ id: 'a\0b' }), 'not a valid range id'],
   ])('%s', (_, hex, why) => {
     const read = () => decodeSnapshotMessage(new Uint8Array(Buffer.from(hex, 'hex')))
     expect(read).toThrow(BrokerError)
@@ -73,12 +73,12 @@ describe('refused is', () => {
   test.each([
     ['another format', '02', 'format 2'],
     ['too many boundaries', '0101010105', '5 boundaries'],
-    ['more than a marker', '010101010000', 'does not end'],
-  ])('of a marker: %s', (_, hex, why) => {
+    ['trailing bytes', '010101010000', 'unexpected trailing bytes'],
+  ])('a marker with %s', (_, hex, why) => {
     expect(() => decodeMarker(new Uint8Array(Buffer.from(hex, 'hex')))).toThrow(why)
   })
 
-  test('a damaged message is read or refused, and nothing else', () => {
+  test('a corrupt message is either decoded or rejected with a BrokerError', () => {
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 })
     fc.assert(
       fc.property(fc.nat(MESSAGES.length - 1), damage, fc.nat(), (which, changes, cut) => {

@@ -17,29 +17,29 @@ function stats(freeBytes: number, diskBytes: number, pressure: Partial<EnginePre
 }
 
 test.each([
-  ['plenty of room', stats(50 * GIB, 100 * GIB), null, null],
-  ['less than a GiB of a small disk', stats(0.9 * GIB, 10 * GIB), null, 'nearly full'],
-  ['less than a twentieth of a large disk', stats(4.9 * GIB, 100 * GIB), null, 'nearly full'],
+  ['plenty of free space', stats(50 * GIB, 100 * GIB), null, null],
+  ['less than 1 GiB free', stats(0.9 * GIB, 10 * GIB), null, 'nearly full'],
+  ['less than 5 % of a large disk free', stats(4.9 * GIB, 100 * GIB), null, 'nearly full'],
   ['a small disk that is empty', stats(0.7 * GIB, 0.8 * GIB), null, null],
-  ['less than a quarter of a small disk', stats(0.19 * GIB, 0.8 * GIB), null, 'nearly full'],
-  ['just enough, and it was enough before', stats(5.1 * GIB, 100 * GIB), null, null],
-  ['just enough after too little: more must be free first', stats(5.1 * GIB, 100 * GIB), before, 'nearly full'],
-  ['a tenth more than needed after too little', stats(5.6 * GIB, 100 * GIB), before, null],
+  ['less than a quarter of a small disk free', stats(0.19 * GIB, 0.8 * GIB), null, 'nearly full'],
+  ['just above the limit, and accepting before', stats(5.1 * GIB, 100 * GIB), null, null],
+  ['just above the limit after being full: still rejected', stats(5.1 * GIB, 100 * GIB), before, 'nearly full'],
+  ['10 % above the limit after being full', stats(5.6 * GIB, 100 * GIB), before, null],
   ['many files wait for compaction', stats(50 * GIB, 100 * GIB, { level0Files: 19 }), null, 'behind'],
   ['RocksDB slows writes down', stats(50 * GIB, 100 * GIB, { stalled: true }), null, 'behind'],
-  ['a write hangs', stats(50 * GIB, 100 * GIB, { oldestWriteMs: 6_000 }), null, 'not come back'],
+  ['a write hangs', stats(50 * GIB, 100 * GIB, { oldestWriteMs: 6_000 }), null, 'write is stalled'],
 ] as const)('%s', (_name, given, held, wanted) => {
   const judged = judgePressure(given, held, PRESSURE_LIMITS)
   if (wanted === null) expect(judged).toBeNull()
   else {
     expect(judged?.message).toContain(wanted)
     expect(judged?.code).toBe('OVERLOADED')
-    // Who is merely behind is asked again; of the others clients hear at once.
+    // A compaction backlog makes clients retry; the other conditions fail their commands immediately.
     expect(refusesGrowth(judged!)).toBe(wanted !== 'behind')
   }
 })
 
-test('a slow disk is told of once a minute, and a full one is not meant by it', async () => {
+test('a slow disk is logged once a minute, separately from a full disk', async () => {
   const world = new World({ seed: 1 })
   const told: string[] = []
   const tell = (_: object, message: string) => void told.push(message)
@@ -48,13 +48,13 @@ test('a slow disk is told of once a minute, and a full one is not meant by it', 
   const log = { ...silentLogger, warn: tell, info: tell }
   const watch = new SpaceWatch({ engine, log, clock: world.clock, random: world.random, storeId: 's1' })
   await world.run(50_000)
-  expect(told).toEqual([expect.stringContaining('The disk is slow')])
+  expect(told).toEqual([expect.stringContaining('Slow disk')])
   await world.run(20_000)
   expect(told).toHaveLength(2)
   oldestWriteMs = 6_000
   await world.run(2_000)
   oldestWriteMs = 0
   await world.run(2_000)
-  expect(told.slice(2)).toEqual(['The disk takes nothing that needs space', 'The disk takes everything again'])
+  expect(told.slice(2)).toEqual(['Disk almost full or stalled: rejecting writes', 'Disk recovered: accepting writes again'])
   watch.stop()
 })

@@ -9,7 +9,7 @@ function histograms(meter: BatchMeter): Map<string, Histogram> {
   return found
 }
 
-test('sizes of all batches, times of those that waited for the disk', () => {
+test('records the size of every batch and the duration of synced ones', () => {
   const meter = new BatchMeter()
   const write = { type: 'delete', key: new Uint8Array(1) } as const
   const batch = meter.begun({ ...nothingGathered(), raft: [write], meta: [write], sync: true }, 1_000)

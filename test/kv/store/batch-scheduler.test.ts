@@ -38,7 +38,7 @@ function setup() {
 }
 
 describe('batches', () => {
-  test('what began while the disk was busy follows as soon as it is free', async () => {
+  test('a batch collected while the disk is busy starts as soon as it is free', async () => {
     const { world, written, turn, landAll } = setup()
     turn(true)
     turn(true)
@@ -48,7 +48,7 @@ describe('batches', () => {
     expect(written).toHaveLength(2)
   })
 
-  test('effects that nobody waits for go with the next batch, or after a while', async () => {
+  test('deferrable writes go with the next batch or after a timeout', async () => {
     const { world, batches, written, turn, landAll, wakes } = setup()
     turn(false)
     turn(true)
@@ -64,7 +64,7 @@ describe('batches', () => {
     expect(written.map(({ sync }) => sync)).toEqual([true, false])
   })
 
-  test('at the end nothing waits', () => {
+  test('no write is deferred while the store closes', () => {
     const { written, turn } = setup()
     turn(false, true)
     expect(written).toHaveLength(1)

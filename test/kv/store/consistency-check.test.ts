@@ -31,7 +31,7 @@ function setup(options: { lossy?: boolean } = {}) {
   return { world, cluster, append, read, stats, replicas, follower }
 }
 
-/** A balancer's part: who is not in the group is let in again, as a learner and then as a voter. */
+/** Acts as the balancer: adds the store back to the group, first as a learner and then as a voter. */
 async function readmit({ world, cluster, stats }: ReturnType<typeof setup>, store: string): Promise<void> {
   const change = async (role: 'learner' | 'voter') => {
     const leader = cluster.leader('inbox-1')!
@@ -42,14 +42,14 @@ async function readmit({ world, cluster, stats }: ReturnType<typeof setup>, stor
   await change('voter')
 }
 
-describe('a replica that cannot be trusted', () => {
-  test("whose data differ from the leader's serves no more, and is made anew", async () => {
+describe('an untrustworthy replica', () => {
+  test('is halted and rebuilt if its checksum differs from that of the leader', async () => {
     const held = setup()
     const { world, cluster, append, read, stats, replicas, follower } = held
     await world.resolve(append('x'))
     const wrong = follower()
     const before = replicas()
-    // Its memory is as it should be; what it has written is not.
+    // Crash the replica, so that it reloads the altered state from disk.
     cluster.crash(wrong)
     const engine = cluster.machine(wrong).disk('db')
     const key = appliedKey('inbox', 'inbox-1')
@@ -70,7 +70,7 @@ describe('a replica that cannot be trusted', () => {
     expect(await world.resolve(read())).toBe('x y z')
   })
 
-  test('whose log is damaged is given up at the start, and made anew', async () => {
+  test('is dropped at startup and rebuilt if its log is corrupt', async () => {
     const held = setup()
     const { world, cluster, append, read, stats, replicas, follower } = held
     for (const word of ['x', 'y', 'z']) await world.resolve(append(word))
@@ -83,7 +83,7 @@ describe('a replica that cannot be trusted', () => {
     const keys: Uint8Array[] = []
     while (cursor.next()) keys.push(new Uint8Array(cursor.key))
     cursor.close()
-    // One from between, as no torn end could be.
+    // Delete an entry in the middle of the log, which a torn write could not explain.
     const write = { type: 'delete', key: keys[1]! } as const
     await world.resolve(engine.write({ writes: [{ family: 'raft', write }], sync: true }))
     cluster.start(wrong)
@@ -95,7 +95,7 @@ describe('a replica that cannot be trusted', () => {
     expect(await world.resolve(read())).toBe('x y z w')
   })
 
-  test('of a disk that has lost writes does not vote: not one of two that are left may elect by it', async () => {
+  test('does not vote after its disk lost writes, even if its vote would form a quorum', async () => {
     const held = setup({ lossy: true })
     const { world, cluster, append, replicas, stats } = held
     await world.resolve(append('x'))
@@ -112,7 +112,7 @@ describe('a replica that cannot be trusted', () => {
     expect(replicas()).toEqual([])
   })
 
-  test('of a disk that has lost writes is taken out of a group that sleeps, too', async () => {
+  test('is removed after its disk lost writes, even from a quiesced group', async () => {
     const { world, cluster, append, replicas, stats, follower } = setup()
     await world.resolve(append('x'))
     await world.runUntil(() => STORES.every((store) => stats(store)!.quiescent), 30_000)
@@ -125,7 +125,7 @@ describe('a replica that cannot be trusted', () => {
     expect(replicas().some((each) => each.startsWith(lost))).toBe(false)
   })
 
-  test('of which the disk has lost all is not begun anew under its number: it may have voted', async () => {
+  test('is not recreated under its old id after its disk lost it entirely, because it may have voted', async () => {
     const { world, cluster, append, follower } = setup()
     await world.resolve(append('x'))
     await world.resolve(cluster.store(cluster.leader('inbox-1')!).split('inbox', bytes('m')))
@@ -142,7 +142,7 @@ describe('a replica that cannot be trusted', () => {
       return { family, write: { type: 'deleteRange' as const, start, end: afterPrefix(start)! } }
     })
     await world.resolve(engine.write({ writes, sync: true }))
-    // It hears of the range in its next life only, in which nothing is lost any more.
+    // The store learns of the range only after another restart, which reports no lost writes.
     for (const store of STORES) world.network.cut(store, lost)
     cluster.loses(lost)
     cluster.start(lost)
@@ -158,7 +158,7 @@ describe('a replica that cannot be trusted', () => {
     const members = () => led().descriptor.replicas
     await world.runUntil(() => cluster.leader(id) !== null && members().length === 2, 60_000)
     expect(members().map(({ replica }) => replica)).not.toContain(number)
-    // Under a new one it is welcome.
+    // It can rejoin under a new replica id.
     await world.resolve(leader().change(id, [{ store: lost, role: 'learner' }]))
     await world.runUntil(() => led().lag[lost] === 0, 30_000)
     expect(members().find(({ store }) => store === lost)!.replica).toBeGreaterThan(3)

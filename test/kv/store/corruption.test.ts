@@ -12,17 +12,17 @@ function replica(sole: boolean) {
   return { said, halted, fail: (cause: unknown) => queryFailed(host, cause, log) }
 }
 
-test('a replica with damaged data is halted where others have them, and goes on where it is the only one', () => {
+test('a replica with corrupt data is halted, unless it is the only voter', () => {
   const damaged = readFailed(new Error('Corruption: block checksum mismatch'))
   for (const sole of [true, false]) {
     const { said, halted, fail } = replica(sole)
     for (let i = 0; i < 3; i++) expect(fail(damaged)).toBe(damaged)
-    expect(said).toEqual([expect.stringMatching(/^Some data of range "r" cannot be read: .*Corruption/)])
+    expect(said).toEqual([expect.stringMatching(/^Cannot read stored data of range "r": .*Corruption/)])
     expect(new Set(halted).size).toBe(sole ? 0 : 1)
   }
 })
 
-test('what else may be wrong with a query concerns its caller only', () => {
+test('any other query error affects only its caller', () => {
   const { said, halted, fail } = replica(false)
   const refused = new BrokerError('STORAGE_FAILED', 'Cannot read a record')
   expect(fail(refused)).toBe(refused)

@@ -9,13 +9,13 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
   return () => Object.defineProperty(prototype, name, before)
 }
 
-/** Mistakes in what the host owes the machines. `plant` makes one; what that returns takes it back. */
+/** Bugs to plant in the match lease driver. Each function plants one and returns a function that removes it. */
 export const MATCH_BUGS: Record<string, () => () => void> = {
-  'answers wait for nobody': () =>
+  'responses do not wait for lease holders': () =>
     replace(LeasedReplica.prototype, 'answers', {
       value: (_index: number, answer: HeldAnswer) => answer.release(),
     }),
-  'a new leader does not wait for the leases of the one before': () => {
+  'a new leader does not wait for the leases of the previous leader': () => {
     const { led } = MatchReplica.prototype
     return replace(MatchReplica.prototype, 'led', {
       value(this: MatchReplica<never>) {
@@ -23,9 +23,9 @@ export const MATCH_BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'after a merge nobody waits for leases on the right range': () =>
+  'after a merge, leases on the right range are ignored': () =>
     replace(LeasedReplica.prototype, 'merged', { value: () => {} }),
-  'a machine that slept goes on with its leases': () => replace(LeasedReplica.prototype, 'doubt', { value: () => {} }),
-  'a lease counts before what it was granted for is applied': () =>
+  'leases stay valid after a suspend': () => replace(LeasedReplica.prototype, 'doubt', { value: () => {} }),
+  'a lease is valid before its index is applied': () =>
     replace(MatchReplica.prototype, 'committed', { value: () => {} }),
 }

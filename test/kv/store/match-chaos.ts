@@ -11,7 +11,7 @@ export const KEYS = ['a', 'b', 'd', 'e', 'g', 'h', 'k', 'm', 'p', 's', 'v', 'y']
 const ALL = ['s1', 's2', 's3', 's4']
 const ignore = (): void => {}
 
-/** As a service that keeps what it knows across a merge. */
+/** An observer that keeps its state across a merge. */
 class KeepingObserver extends ToyObserver {
   merged(left: { id: string }, right: { id: string }): void {
     this.log.push(`merged ${right.id} into ${left.id}`)
@@ -27,20 +27,20 @@ export interface MatchSetup {
   delayMsMax?: number
 }
 
-/** Words stand for routes: a match is right if it finds every word whose answer was out. */
+/** A match lease test rig. Words stand for routes: a match is correct if it finds every acknowledged word. */
 export class MatchRig {
   readonly world: World
   readonly cluster: SimulatedCluster<ToyCommand, never, never, never, never>
   readonly stores: readonly string[]
-  /** By key: words whose answer has left the leader. */
+  /** The words that the leader has acknowledged, by key. */
   readonly answered = new Map<string, Set<string>>(KEYS.map((key) => [key, new Set()]))
-  /** What is said of leases of this range does not come to that store, and not from it. */
+  /** Lease messages for this range are dropped to and from this store. */
   loses: { range: string; store: string } | null = null
-  /** From asking to the answer at the client, ms. */
+  /** Response times at the client, in ms. */
   readonly waits: number[] = []
   matched = 0
   refused = 0
-  /** By store: for how long its monotonic clock stood still, ms. */
+  /** How long each store was suspended with its monotonic clock stopped, in ms. */
   readonly #slept = new Map<string, number>()
   readonly #clients
   #words = 0
@@ -69,7 +69,7 @@ export class MatchRig {
     this.#clients = [this.cluster.client(20_000), this.cluster.client(20_000)]
   }
 
-  /** A route is added; resolves with its answer. */
+  /** Adds a route. Resolves with the response. */
   add(key: string): Promise<unknown> {
     const { elapsedMs } = this.world
     const command: ToyCommand = { type: 'append', key, word: `w${++this.#words}` }
@@ -86,7 +86,7 @@ export class MatchRig {
     return tiles(spans, bytes(`k${key}`), bytes(`k${key}\0`))
   }
 
-  /** A publish reaches the store: in its turn, after whatever came before. */
+  /** Simulates a publish at the store, queued behind its earlier events. */
   publish(store: string, key: string): void {
     if (!this.cluster.up.includes(store)) return
     this.cluster.machine(store).defer()(() => this.match(store, key))
@@ -104,16 +104,16 @@ export class MatchRig {
     const missing = [...this.answered.get(key)!].filter((word) => !found.has(word))
     if (missing.length === 0) return
     const at = this.world.elapsedMs
-    this.world.fail(new Error(`At ${at} ms ${store} matches "${key}" without ${missing}, which are answered`))
+    this.world.fail(new Error(`At ${at} ms ${store} matches "${key}" without the acknowledged routes ${missing}`))
   }
 
-  /** Stands still; `asleep`: its monotonic clock too. */
+  /** Pauses a store. With `asleep`, its monotonic clock stops too. */
   pause(store: string, forMs: number, asleep: boolean): void {
     const machine = this.cluster.machine(store)
     if (!this.cluster.up.includes(store) || machine.paused) return
     const life = this.cluster.store(store)
     machine.pause()
-    // What it finds first when it goes on.
+    // These publishes are the first thing that the store handles when it resumes.
     for (const key of KEYS) this.publish(store, key)
     this.world.clock.after(forMs, () => {
       if (!this.#isSame(store, life) || !machine.paused) return
@@ -126,7 +126,7 @@ export class MatchRig {
     return this.cluster.up.includes(store) && this.cluster.store(store) === life
   }
 
-  /** Whether each store may match the keys that it has a replica of, as their leader says. */
+  /** Whether every store has a valid match lease for each range that the leader places on it. */
   able(): boolean {
     return KEYS.every((key) => {
       const led = this.cluster.up.flatMap((store) => this.cluster.store(store).ranges()).filter(({ leads }) => leads)
@@ -136,7 +136,7 @@ export class MatchRig {
   }
 }
 
-/** Everything bad at random, with splits, merges and moves at any moment; then calm. */
+/** Runs random faults, splits, merges and replica moves, then heals everything. */
 export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig> {
   const moves = seed % 3 === 0
   const stores = moves ? ALL : ALL.slice(0, 3)
@@ -222,7 +222,7 @@ export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig
     cluster.machine(store).resume()
     cluster.engine(store).resume()
   }
-  // A call of the bad times that runs out of time takes those behind it along.
+  // Let calls from the fault phase expire first, because a timeout also fails later calls.
   await world.run(CLIENT_LIMITS.deadlineMs)
   await world.runUntil(() => rig.able(), 120_000)
   await world.resolve(Promise.all(KEYS.map((key) => rig.add(key))))
@@ -232,7 +232,7 @@ export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig
   return rig
 }
 
-/** A learner comes, becomes a voter in another one's place, and goes. */
+/** Moves a replica: adds a learner, promotes it and removes another voter. */
 function move({ world, cluster }: MatchRig): void {
   const store = cluster.up[world.random.below(Math.max(1, cluster.up.length))]
   if (store === undefined) return

@@ -9,7 +9,7 @@ import { bytes } from '../toy.ts'
 import { MATCH_BUGS } from './match-bugs.ts'
 import { MatchRig, matchChaos } from './match-chaos.ts'
 
-test('an answer waits for the replicas that match: not noticeably longer than for the entry', async () => {
+test('waiting for the lease holders adds little latency to a route change', async () => {
   const rig = new MatchRig({})
   const { world } = rig
   await world.resolve(rig.add('a'))
@@ -26,12 +26,12 @@ test('an answer waits for the replicas that match: not noticeably longer than fo
   expect(Math.max(...rig.waits)).toBeLessThan(30)
 })
 
-test('who is alone matches and answers at once, and has no timer; who joins changes that', async () => {
+test('a single replica matches and responds immediately, without a timer, until another replica joins', async () => {
   const rig = new MatchRig({ stores: ['s1', 's2'], voters: 1 })
   const { world, cluster } = rig
   await world.resolve(rig.add('a'))
   expect(rig.waits[0]).toBeLessThan(20)
-  // The lease lapses, and is there again for whoever wants it.
+  // The lease expires and is granted again on demand.
   for (let i = 0; i < 3; i++) {
     await world.run(5_000)
     expect(rig.isSure('s1', 'a')).toBe(false)
@@ -42,7 +42,7 @@ test('who is alone matches and answers at once, and has no timer; who joins chan
   await world.runUntil(() => rig.isSure('s2', 'a'))
   await world.resolve(rig.add('a'))
   for (const store of rig.stores) rig.match(store, 'a')
-  // From now on it holds back what it answers: the other one is out of reach.
+  // From now on responses are held back, because the other replica is unreachable.
   world.network.partition(['s1', 'client-1', 'client-2'], ['s2'])
   rig.waits.length = 0
   await world.resolve(rig.add('a'))
@@ -50,14 +50,14 @@ test('who is alone matches and answers at once, and has no timer; who joins chan
   expect(rig.isSure('s2', 'a')).toBe(false)
 })
 
-test('a leader that is cut off gives up what it held, and the next one answers', async () => {
+test('a partitioned leader fails its held responses, and the next leader responds', async () => {
   const rig = new MatchRig({})
   const { world, cluster } = rig
   await world.resolve(rig.add('a'))
   await world.runUntil(() => rig.able())
   const leader = cluster.leader('inbox-1')!
   const others = rig.stores.filter((store) => store !== leader)
-  // The entry is committed, and one that holds a lease does not say that it has applied it.
+  // The entry commits, but one lease holder does not report that it has applied it.
   rig.loses = { range: 'inbox-1', store: leader }
   const added = rig.add('a')
   await world.run(200)
@@ -70,7 +70,7 @@ test('a leader that is cut off gives up what it held, and the next one answers',
   await world.run(1)
 })
 
-/** Hands the range to `store`, and waits until it leads. */
+/** Transfers the range's leadership to `store` and waits until it leads. */
 async function ledBy({ world, cluster }: MatchRig, range: string, store: string): Promise<void> {
   await world.runUntil(() => cluster.leader(range) !== null)
   for (let leader = cluster.leader(range); leader !== store; leader = cluster.leader(range)) {
@@ -83,7 +83,7 @@ async function ledBy({ world, cluster }: MatchRig, range: string, store: string)
   }
 }
 
-/** s3 matches by its lease, and is cut off before another one leads and answers. */
+/** s3 holds a lease and is partitioned away before a new leader acknowledges a route change. */
 async function leaderBehind(rig: MatchRig): Promise<void> {
   const { world } = rig
   await ledBy(rig, 'inbox-1', 's1')
@@ -99,7 +99,10 @@ async function leaderBehind(rig: MatchRig): Promise<void> {
   await world.resolve(added)
 }
 
-/** s3 holds a lease on the right range alone, and is cut off when it has the freeze in its log, and has not applied it. */
+/**
+ * s3 holds a lease only on the right range, and is partitioned away after it has logged the freeze but before it
+ * applies it.
+ */
 async function mergeBehind(rig: MatchRig): Promise<void> {
   const { world, cluster } = rig
   for (const range of ['inbox-1', 'inbox-2']) await ledBy(rig, range, 's1')
@@ -115,7 +118,7 @@ async function mergeBehind(rig: MatchRig): Promise<void> {
   const before = right().lastIndex
   const merged = cluster.store('s1').merge('inbox-1', 'inbox-2')
   await world.runUntil(() => right().lastIndex > before)
-  // Its log's write is acknowledged, and then it hears nothing more.
+  // s3 acknowledges the append and then receives nothing more.
   world.network.cut('s1', 's3')
   world.network.cut('s2', 's3')
   await world.resolve(merged)
@@ -127,19 +130,19 @@ async function mergeBehind(rig: MatchRig): Promise<void> {
   await world.resolve(added)
 }
 
-test('the answers of a new leader wait for leases that the one before has given', async () => {
+test('a new leader holds responses until the leases of the previous leader expire', async () => {
   const rig = new MatchRig({})
   await leaderBehind(rig)
   expect(rig.matched).toBeGreaterThan(10)
 })
 
-test('after a merge answers wait for leases on the right range', async () => {
+test('after a merge, responses wait for leases on the right range', async () => {
   const rig = new MatchRig({ splits: ['km'] })
   await mergeBehind(rig)
   expect(rig.matched).toBeGreaterThan(10)
 })
 
-/** A replica without a group, whose range is what a test makes of it. */
+/** A fake replica whose range state the test controls. */
 function fake(id: string, [start, end]: (string | undefined)[]) {
   const bound = (key: string | undefined) => (key === undefined ? undefined : bytes(key))
   const range = {
@@ -155,7 +158,7 @@ function fake(id: string, [start, end]: (string | undefined)[]) {
   return { id, range, group, confirm }
 }
 
-test('from its freeze on a range is matched only while its left neighbour has a lease too', () => {
+test('a frozen range may be matched only while its left neighbour has a lease too', () => {
   const world = new World({ seed: 1 })
   const { clock, random } = world
   const leases = new MatchLeases({ name: 'n1', clock, random, log: silentLogger, send: () => {} })
@@ -209,19 +212,19 @@ test('a suspend of the machine invalidates the leases, and a step of the wall cl
   expect(held()).toBe(false)
 })
 
-describe('under everything at once', () => {
+describe('under random faults', () => {
   for (const seed of seeds(6)) {
-    test(`no replica that may match does so without what was answered, seed=${seed}`, async () => {
+    test(`a replica with a lease never misses an acknowledged route, seed=${seed}`, async () => {
       await matchChaos(seed)
     }, 120_000)
   }
 })
 
-describe('a mistake is found', () => {
+describe('a planted bug is caught', () => {
   const runs: Record<string, (seed: number) => Promise<unknown>> = {
-    'after a merge nobody waits for leases on the right range': (seed) =>
+    'after a merge, leases on the right range are ignored': (seed) =>
       mergeBehind(new MatchRig({ seed, splits: ['km'] })),
-    'a new leader does not wait for the leases of the one before': (seed) => leaderBehind(new MatchRig({ seed })),
+    'a new leader does not wait for the leases of the previous leader': (seed) => leaderBehind(new MatchRig({ seed })),
   }
   test.each(Object.entries(MATCH_BUGS))(
     '%s',

@@ -7,7 +7,7 @@ import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
 
 const STORES = ['s1', 's2', 's3']
 
-/** A group whose leader is known; `append` tells what its caller has heard so far, in order. */
+/** Starts a group with a known leader. `append` returns the list of callbacks that its caller has received so far. */
 async function setup(stores = STORES) {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   let early = 0
@@ -33,7 +33,7 @@ async function setup(stores = STORES) {
   return { world, cluster, readElsewhere, append, leader, others, earlyMessages: () => early }
 }
 
-test('who waits only until a majority has received a command does not wait for its disks', async () => {
+test('an early acknowledgement does not wait for disk writes', async () => {
   const { world, cluster, append, others } = await setup()
   for (const name of others) cluster.engine(name).hang()
   const one = append('y')
@@ -46,7 +46,7 @@ test('who waits only until a majority has received a command does not wait for i
   expect(one).toEqual(['received 7', 'done'])
 })
 
-test('nor for the disks that an earlier command waits for', async () => {
+test('an early acknowledgement does not wait for the disk writes of an earlier command', async () => {
   const { world, cluster, append, others } = await setup()
   for (const name of others) cluster.engine(name).hang()
   const earlier = append('y', false)
@@ -56,7 +56,7 @@ test('nor for the disks that an earlier command waits for', async () => {
   expect([earlier, later]).toEqual([[], ['received 7']])
 })
 
-test('what a majority has received outlives the leader, and whoever asked', async () => {
+test('a command that a quorum has received survives the loss of the leader and the client', async () => {
   const { world, cluster, append, leader, others, readElsewhere } = await setup()
   const [second, third] = others
   world.network.partition([third!], [leader])
@@ -69,7 +69,7 @@ test('what a majority has received outlives the leader, and whoever asked', asyn
   expect(await readElsewhere()).toBe('x y')
 })
 
-test('where the others are cut off, nobody hears that they have received anything', async () => {
+test('there is no early acknowledgement while the followers are unreachable', async () => {
   const { world, append, leader, others } = await setup()
   world.network.partition([leader], others)
   const heard = append('y')
@@ -80,7 +80,7 @@ test('where the others are cut off, nobody hears that they have received anythin
   expect(heard).toEqual(['received 7', 'done'])
 })
 
-test('a new leader owes no more than the answer, which stands for both', async () => {
+test('after a leader change, the response also serves as the early acknowledgement', async () => {
   const { world, cluster, append, leader, others } = await setup()
   world.network.partition([leader], others)
   const heard = append('y')
@@ -90,7 +90,7 @@ test('a new leader owes no more than the answer, which stands for both', async (
   expect(heard).toEqual(['received 7', 'done'])
 })
 
-test('a lone replica has received what is in its memory', async () => {
+test('a single replica acknowledges early once the entry is in memory', async () => {
   const { world, cluster, append } = await setup(['s1'])
   cluster.engine('s1').hang()
   const heard = append('y')
@@ -98,7 +98,7 @@ test('a lone replica has received what is in its memory', async () => {
   expect(heard).toEqual(['received 7'])
 })
 
-test('where nobody waits for less, replicas say no word more', async () => {
+test('followers send no extra messages unless an early acknowledgement is requested', async () => {
   const { world, append, earlyMessages } = await setup()
   const before = append('y', false)
   await world.runUntil(() => before.length > 0)
@@ -108,8 +108,11 @@ test('where nobody waits for less, replicas say no word more', async () => {
   expect(earlyMessages()).toBe(2)
 })
 
-/** Batches of a stream `c`, each an entry of its own from index 1 on; `applied`: the last number that the range has. */
-function told(entries: ([previous: number, first: number] | 'split')[], applied: number, epochVersion = 1): number[] {
+/**
+ * Returns which batches of stream `c` get an early acknowledgement. Each is one entry, from index 1. `applied` is the
+ * last applied sequence number.
+ */
+function acknowledged(entries: ([previous: number, first: number] | 'split')[], applied: number, epochVersion = 1): number[] {
   const heard: number[] = []
   const underWay = new Map()
   const proposalOf = (each: (typeof entries)[number]) => {
@@ -131,8 +134,8 @@ function told(entries: ([previous: number, first: number] | 'split')[], applied:
 
 test.each([
   [
-    'follow on each other',
-    told(
+    'are consecutive',
+    acknowledged(
       [
         [4, 5],
         [5, 6],
@@ -142,8 +145,8 @@ test.each([
     [5, 6],
   ],
   [
-    'come behind a gap',
-    told(
+    'follow a gap',
+    acknowledged(
       [
         [5, 6],
         [6, 7],
@@ -152,8 +155,8 @@ test.each([
     ),
     [],
   ],
-  ['come behind a split', told([[4, 5], 'split', [5, 6]], 4), [5]],
-  ['are for the boundary before', told([[4, 5]], 4, 2), []],
-])('of commands that %s only those are told of that will be applied, once', (_, heard, expected) => {
+  ['follow a split', acknowledged([[4, 5], 'split', [5, 6]], 4), [5]],
+  ['have a stale epoch', acknowledged([[4, 5]], 4, 2), []],
+])('of commands that %s, only those that will be applied are acknowledged early, once', (_, heard, expected) => {
   expect(heard).toEqual(expected)
 })

@@ -6,8 +6,11 @@ const ALL = ['s1', 's2', 's3', 's4']
 const KEYS = ['a', 'b', 'd', 'e', 'g', 'h', 'k', 'm', 'p', 's', 'v', 'y']
 const ignore = (): void => {}
 
-/** What was said and answered: each key's words come once, in the order of each client, and none is lost. */
-class Talk {
+/**
+ * The workload and its checker: each key's words must appear once, in each client's order, and no acknowledged word may
+ * be lost.
+ */
+class Workload {
   readonly problems: string[] = []
   readonly acked = new Map<string, string[]>(KEYS.map((key) => [key, []]))
   reads = 0
@@ -80,7 +83,7 @@ export interface ChaosCounts {
   acked: number
 }
 
-/** Everything bad at random, with splits and merges at any moment; then calm, and all is as it was said. */
+/** Runs random faults, splits and merges, then heals everything and checks the data. */
 export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCounts> {
   const small = seed % 2 === 0
   const moves = seed % 3 === 0
@@ -97,7 +100,7 @@ export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCou
   const counts = { merges: 0, splits: 0, acked: 0 }
   world.network.options.lossPercent = 2
   world.network.options.duplicatePercent = 3
-  const talk = new Talk(held)
+  const talk = new Workload(held)
   let calm = false
   const every = (meanMs: number, work: () => void) => {
     world.clock.after(world.random.float() * meanMs * 2, () => {
@@ -181,7 +184,7 @@ export async function mergeChaos(seed: number, forMs = 40_000): Promise<ChaosCou
   return counts
 }
 
-/** A learner comes, becomes a voter in another one's place, and goes. */
+/** Moves a replica: adds a learner, promotes it and removes another voter. */
 function move({ world, cluster }: Held): void {
   const store = cluster.up[world.random.below(Math.max(1, cluster.up.length))]
   if (store === undefined) return
@@ -212,7 +215,7 @@ function move({ world, cluster }: Held): void {
   } catch {}
 }
 
-/** No merge is under way, each key has one owner, and the replicas of each range are the same. */
+/** Waits until no merge is in progress, each key has one owner, and the replicas of each range are identical. */
 async function settled(held: Held): Promise<void> {
   const { world, cluster } = held
   const problem = () => {
@@ -229,7 +232,7 @@ async function settled(held: Held): Promise<void> {
     }
     for (const [id, { descriptor, index, hash }] of newest) {
       const shape = JSON.stringify([descriptor.epoch, index, hash])
-      // Who was removed, and sleeps, may never hear of it.
+      // Check only current members: a removed replica that has quiesced may not have learned of its removal.
       for (const { store } of descriptor.replicas) {
         const there = all.find((each) => each.name === store && each.descriptor.id === id)
         if (there === undefined) return `${store} lacks ${id}`
@@ -241,12 +244,12 @@ async function settled(held: Held): Promise<void> {
     return null
   }
   for (let waited = 0; problem() !== null; waited++) {
-    if (waited > 240) throw new Error(`It does not come to rest: ${problem()}\n${describeAll(held)}`)
+    if (waited > 240) throw new Error(`The cluster does not converge: ${problem()}\n${describeAll(held)}`)
     await world.run(500)
   }
 }
 
-async function checkByReads(held: Held, talk: Talk): Promise<void> {
+async function checkByReads(held: Held, talk: Workload): Promise<void> {
   for (const key of KEYS) {
     const words = ((await held.world.resolve(held.read(key), 60_000)) ?? '').split(' ')
     assert.equal(new Set(words).size, words.length, `a word of ${key} is there twice`)

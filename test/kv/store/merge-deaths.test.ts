@@ -4,16 +4,19 @@ import { converged, type Held, LEFT, RIGHT, STORES, setup } from './merge-setup.
 
 const isAsk = (packet: Packet) => packet.type === 'merge-ask' && !packet.thaw
 const isFrozen = (packet: Packet) => packet.type === 'merge-answer' && packet.state === 'frozen'
-/** When somebody dies. What follows a packet is on its way to a disk or to the others by then. */
+/**
+ * The moments at which to inject a failure: a packet, plus a delay in ms during which its effects are being written or
+ * replicated.
+ */
 const MOMENTS: [string, (packet: Packet) => boolean, number][] = [
-  ['when the right one is asked to freeze', isAsk, 0],
+  ['when the right range is asked to freeze', isAsk, 0],
   ['while it freezes', isAsk, 3],
   ['when it is frozen', isFrozen, 0],
-  ['while the commit is under way', isFrozen, 3],
+  ['while the commit is in flight', isFrozen, 3],
   ['when some have committed', isFrozen, 8],
 ]
 
-/** Left leads on s1, right on s2; calls `happens` once at the moment. */
+/** Makes s1 lead the left range and s2 the right one, and calls `happens` once at the given moment. */
 async function prepare(when: (packet: Packet) => boolean, afterMs: number, happens: (held: Held) => void) {
   const held = setup({ seed: 3 })
   const { world, append, lead, merge, watchers } = held
@@ -32,7 +35,9 @@ async function prepare(when: (packet: Packet) => boolean, afterMs: number, happe
   return held
 }
 
-/** All are there again: what was begun is done or given up, on all of them, and both ranges' keys are served. */
+/**
+ * Checks, once all stores are back, that the merge was committed or cancelled everywhere and that all keys are served.
+ */
 async function resolves(held: Held): Promise<void> {
   const { world, cluster, append, read, ranges } = held
   for (const store of STORES) cluster.start(store)
@@ -44,7 +49,7 @@ async function resolves(held: Held): Promise<void> {
   expect([['inbox-1 [, )'], ['inbox-1 [, km)', 'inbox-2 [km, )']]).toContainEqual(shape)
   expect(await world.resolve(read('z'))).toBe('x y z')
   expect(cluster.health()).toEqual([])
-  // And it can be done again.
+  // A cancelled merge can be repeated.
   if (shape.length === 2) {
     for (let tries = 0; ranges('s1').length === 2 && tries < 30; tries++) {
       const leader = cluster.leader(LEFT)
@@ -61,7 +66,7 @@ async function resolves(held: Held): Promise<void> {
 }
 
 describe.each(MOMENTS)('%s', (_name, when, afterMs) => {
-  test.each(['s1', 's2', 's1 s2', 's1 s2 s3'])('%s: they die', async (who) => {
+  test.each(['s1', 's2', '%s crash', 's1 s2 s3'])('%s: they die', async (who) => {
     const dying = who.split(' ')
     const held = await prepare(when, afterMs, ({ cluster }) => {
       for (const store of dying) cluster.crash(store)
@@ -69,13 +74,13 @@ describe.each(MOMENTS)('%s', (_name, when, afterMs) => {
     const { world, append, cluster } = held
     const late = Promise.all([append('a', 'y'), append('z', 'y')])
     await world.run(8_000)
-    // With a majority they go on without them.
+    // Restart them only if the quorum is lost; otherwise the others continue alone.
     if (dying.length > 1) for (const store of STORES) cluster.start(store)
     await world.resolve(late, 60_000)
     await resolves(held)
   })
 
-  test.each(['s1', 's2'])('%s is cut off', async (store) => {
+  test.each(['s1', 's2'])('%s is partitioned away', async (store) => {
     const others = STORES.filter((each) => each !== store)
     const held = await prepare(when, afterMs, ({ world }) => world.network.partition([store], others))
     const { world, append } = held
@@ -84,7 +89,7 @@ describe.each(MOMENTS)('%s', (_name, when, afterMs) => {
   })
 })
 
-test('a replica that is away: the merge is given up, and the right range serves again', async () => {
+test('with a replica offline, the merge is cancelled and the right range serves again', async () => {
   const held = setup()
   const { world, cluster, append, lead, merge } = held
   await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
@@ -103,13 +108,13 @@ test('a replica that is away: the merge is given up, and the right range serves 
   expect(cluster.store('s1').ranges()).toHaveLength(2)
 })
 
-test('a state that holds what was merged replaces both replicas of who was away', async () => {
+test('a snapshot of the merged range replaces both replicas on a store that was offline', async () => {
   const held = setup({ logBytes: 2_000 })
   const { world, cluster, append, lead, merge, ranges, observed } = held
   await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
   await lead(LEFT, 's1')
   await lead(RIGHT, 's1')
-  // It has all of the right range's log, and hears no more of the left one's.
+  // s3 has the right range's whole log, but receives no more of the left range's.
   await world.resolve(
     new Promise<void>((resolve) => {
       held.watchers.push((_from, _to, packets) => {

@@ -8,7 +8,7 @@ export const STORES = ['s1', 's2', 's3'] as const
 export const LEFT = 'inbox-1'
 export const RIGHT = 'inbox-2'
 
-/** As a service that keeps what it knows across a merge. */
+/** An observer that keeps its state across a merge. */
 export class KeepingObserver extends ToyObserver {
   merged(left: { id: string }, right: { id: string }): void {
     this.log.push(`merged ${right.id} into ${left.id}`)
@@ -24,7 +24,7 @@ export interface MergeSetup {
   keeps?: boolean
 }
 
-/** Two ranges, before and from `m` on, on three stores. */
+/** Starts three stores with two ranges, split at `m`. */
 export function setup({ seed = 1, splits = ['km'], stores = STORES, voters, logBytes, keeps = true }: MergeSetup = {}) {
   const world = new World({ seed, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const watchers: ((from: string, to: string, packets: readonly Packet[]) => void)[] = []
@@ -60,7 +60,7 @@ export function setup({ seed = 1, splits = ['km'], stores = STORES, voters, logB
   const lead = async (range: string, store: string) => {
     await world.runUntil(() => cluster.leader(range) !== null, 30_000)
     for (let tries = 0; !leads(store, range) || cluster.leader(range) !== store; tries++) {
-      assert(tries < 50, `${store} does not come to lead ${range}`)
+      assert(tries < 50, `${store} did not become the leader of ${range}`)
       const leader = cluster.leader(range)
       if (leader !== null && leader !== store)
         cluster
@@ -76,7 +76,7 @@ export function setup({ seed = 1, splits = ['km'], stores = STORES, voters, logB
 
 export type Held = ReturnType<typeof setup>
 
-/** Waits until every store that is up has applied the same. */
+/** Waits until all running stores have applied the same entries. */
 export async function converged({ world, cluster }: Pick<Held, 'world' | 'cluster'>, maxMs = 60_000): Promise<void> {
   const shape = (name: string) =>
     JSON.stringify(

@@ -7,7 +7,7 @@ import { bytes } from '../toy.ts'
 import { converged, LEFT, RIGHT, STORES, setup } from './merge-setup.ts'
 
 describe('a merge', () => {
-  test.each([false, true])('asks one generation of a range: a split queued before takes it away, thaw=%s', (thaw) => {
+  test.each([false, true])('request applies to one boundary version, so a split queued before it invalidates it, thaw=%s', (thaw) => {
     let version = 1
     const made: (() => unknown)[] = []
     const latest = () => ({ id: RIGHT, epoch: { version, confVersion: 1 }, replicas: [{ store: 's1' }] })
@@ -28,10 +28,10 @@ describe('a merge', () => {
     expect(right.asked(ask)).toBeNull()
     expect(made[0]!()).toMatchObject({ type: thaw ? 'thaw' : 'freeze' })
     version = 2
-    expect(made[0]!).toThrow('its boundary is another one by now')
+    expect(made[0]!).toThrow('its boundary has changed')
   })
 
-  test('that was cancelled looks for its right range everywhere: it may have moved away', async () => {
+  test('that was cancelled sends its thaw request to all stores, because the right range may have moved', async () => {
     const world = new World({ seed: 1 })
     const taking = { right: RIGHT, version: 1, stores: ['s1', 's2'], cancelled: true }
     const left = {
@@ -55,7 +55,7 @@ describe('a merge', () => {
     ])
   })
 
-  test('of a lone node joins two ranges, keeps what both have, and survives a restart', async () => {
+  test('on a single node joins two ranges, keeps their data and survives a restart', async () => {
     const held = setup({ stores: ['s1'] })
     const { world, cluster, append, read, ranges, merge, observed } = held
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
@@ -71,7 +71,7 @@ describe('a merge', () => {
     expect(cluster.health()).toEqual([])
   })
 
-  test('of three replicas each is the same everywhere, and can be cut again', async () => {
+  test('of three-replica ranges gives the same result everywhere, and can be split again', async () => {
     const held = setup()
     const { world, cluster, append, read, ranges, lead, merge } = held
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))

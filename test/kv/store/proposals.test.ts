@@ -10,7 +10,7 @@ function batchOf(stream: string): CommandBatch<string> {
   return { range: 'r', epochVersion: 1, run, keys: [], commands: ['c'], bytes: 1, early: false }
 }
 
-/** Of a range that takes everything; entries say the time at which they were proposed. */
+/** Creates a queue for a fake range that accepts everything and stamps entries with the proposal time. */
 function proposals(): Proposals<string, string, never, never, never> {
   const range = {
     check: () => null,
@@ -19,13 +19,13 @@ function proposals(): Proposals<string, string, never, never, never> {
   return new Proposals(range as never, { ...STORE_LIMITS, entryCommandsMax: 1 }, { watcher: null } as never)
 }
 
-test('work that was due is so in its entry too, where the clock is set back while it waits', () => {
+test('the entry of a scheduled command is not dated before its due time, even if the clock is set back', () => {
   const queue = proposals()
   queue.push(batchOf('client'), ignore)
   queue.pushOwn(batchOf(''), ignore, 5_000)
   expect(queue.next(4_000)!.entry.nowMs).toBe(5_000)
   expect(queue.next(3_000)!.entry.nowMs).toBe(5_000)
-  // That is over with it.
+  // The next entry uses the clock again.
   queue.push(batchOf('client'), ignore)
   expect(queue.next(3_000)!.entry.nowMs).toBe(3_000)
 })

@@ -9,7 +9,7 @@ const STORES = ['s1', 's2', 's3'] as const
 
 function setup(seed = 1, splits: string[] = [], stores: readonly string[] = STORES, voters = stores.length) {
   const world = new World({ seed, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
-  /** In the order of the stores. */
+  /** The coprocessors, in store order. */
   const toys: Toy[] = []
   const cluster = new SimulatedCluster({
     ...{ world, stores, voters, splits: splits.map(bytes) },
@@ -29,7 +29,7 @@ function setup(seed = 1, splits: string[] = [], stores: readonly string[] = STOR
   return { world, cluster, client, append, read, observed, toys }
 }
 
-/** Waits until every store has applied the same. */
+/** Waits until all stores have applied the same entries. */
 async function converged({ world, cluster }: Pick<ReturnType<typeof setup>, 'world' | 'cluster'>): Promise<void> {
   const shape = (name: string) =>
     JSON.stringify(
@@ -43,7 +43,7 @@ async function converged({ world, cluster }: Pick<ReturnType<typeof setup>, 'wor
 }
 
 describe('a group of three', () => {
-  test('elects a leader, answers what a majority has, and all come to the same', async () => {
+  test('elects a leader, acknowledges committed commands, and converges', async () => {
     const held = setup()
     const { world, append, read, observed } = held
     await world.resolve(append('a', 'x'))
@@ -53,7 +53,7 @@ describe('a group of three', () => {
     for (const store of STORES) expect(observed(store).get('ka')).toBe('x y')
   })
 
-  test('what comes while an entry is under way becomes one entry, unless there is plenty', async () => {
+  test('commands that arrive while an entry is in flight share one entry, unless they fill several', async () => {
     const { world, cluster, append } = setup()
     await world.resolve(append('a', 'x'))
     const entriesFor = async (commandsAtOnce: number) => {
@@ -67,12 +67,12 @@ describe('a group of three', () => {
       await world.resolve(Promise.all(answers))
       return lastIndex() - before
     }
-    // 8 ms are three or four times the way to a majority and back.
+    // 8 ms is three or four round trips to a quorum.
     expect(await entriesFor(1)).toBeLessThanOrEqual(5)
     expect(await entriesFor(256)).toBeGreaterThan(5)
   })
 
-  test('logs keep what a replica lacks, whoever leads, and little that all have', async () => {
+  test('every log keeps the entries that a replica lacks, and few of those that all have', async () => {
     const held = setup()
     const { world, cluster, append } = held
     const logBytes = () => cluster.up.map((store) => cluster.store(store).ranges()[0]!.logBytes)
@@ -97,7 +97,7 @@ describe('a group of three', () => {
     expect(Math.max(...logBytes())).toBeLessThan(700_000)
   })
 
-  test('goes on without one, and not without two; who was away catches up', async () => {
+  test('tolerates one failure but not two, and a replica that was offline catches up', async () => {
     const held = setup()
     const { world, cluster, append, observed } = held
     await world.resolve(append('a', 'x'))
@@ -123,7 +123,7 @@ describe('a group of three', () => {
     for (const store of [leader, second!, third!]) expect(observed(store).get('ka')).toBe('x y z')
   })
 
-  test('a command that only later versions know halts its range on an older store, and nothing else', async () => {
+  test('a command of a later version halts only its own range on an older store', async () => {
     const held = setup()
     const { world, cluster, append, toys } = held
     await world.resolve(append('a', 'x'))
@@ -140,7 +140,7 @@ describe('a group of three', () => {
     expect((await world.resolve(append('a', 'z')))?.length).toBe(3)
   })
 
-  test('a leader that is cut off answers no read, and the others elect another one', async () => {
+  test('a partitioned leader serves no reads, and the others elect a new leader', async () => {
     const { world, cluster, client, append } = setup()
     await world.resolve(append('a', 'x'))
     const leader = cluster.leader('inbox-1')!
@@ -153,7 +153,7 @@ describe('a group of three', () => {
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 
-  test.each(seeds(8))('a split leaves neither part without a leader for long, seed %i', async (seed) => {
+  test.each(seeds(8))('a split leaves neither range without a leader for long, seed %i', async (seed) => {
     const { world, cluster, append } = setup(seed)
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
     const splitMs = world.clock.monotonic()
@@ -162,16 +162,16 @@ describe('a group of three', () => {
     expect(world.clock.monotonic() - splitMs).toBeLessThan(500)
   })
 
-  test('work that is due while a handover fails is done afterwards, though nobody asks for anything', async () => {
+  test('commands that are due during a failed leadership transfer run afterwards, without further requests', async () => {
     const { world, cluster, client, append, observed } = setup()
     await world.resolve(append('a', 'x'))
     const expiresMs = world.clock.now() + 1_000
     await world.resolve(client.mutate(bytes('kb'), { type: 'append', key: 'b', word: 'x', expiresMs }))
     const leader = cluster.leader('inbox-1')!
-    const heir = STORES.find((each) => each !== leader)!
-    // The heir never hears that it is to campaign.
-    world.network.cut(leader, heir)
-    const handover = cluster.store(leader).transfer('inbox-1', heir)
+    const target = STORES.find((each) => each !== leader)!
+    // The target never receives `timeout-now`.
+    world.network.cut(leader, target)
+    const handover = cluster.store(leader).transfer('inbox-1', target)
     world.clock.after(300, () => world.network.heal())
     await expect(world.resolve(handover)).rejects.toMatchObject({ code: 'CONFLICT', message: /did not take over/ })
     await world.run(1_000)
@@ -179,7 +179,7 @@ describe('a group of three', () => {
     expect([...observed(leader).keys()]).toEqual(['ka'])
   })
 
-  test('a split gives each part a group of its own, on the same stores', async () => {
+  test('a split gives each range its own group on the same stores', async () => {
     const held = setup()
     const { world, cluster, append, read, observed } = held
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
@@ -199,10 +199,10 @@ describe('a group of three', () => {
   })
 })
 
-describe('replicas that come and go', () => {
+describe('adding and removing replicas', () => {
   const FOUR = ['s1', 's2', 's3', 's4']
 
-  test('who has not caught up does not become a voter', async () => {
+  test('a learner that has not caught up cannot become a voter', async () => {
     const { world, cluster, append } = setup(1, [], FOUR, 1)
     await world.resolve(append('a', 'x'))
     const store = cluster.store('s1')
@@ -211,14 +211,14 @@ describe('replicas that come and go', () => {
     await expect(change('s2', 'voter')).rejects.toMatchObject({ code: 'CONFLICT', message: /make it a learner first/ })
     world.network.cut('s2', 's1')
     await change('s2', 'learner')
-    await expect(change('s2', 'voter')).rejects.toMatchObject({ code: 'CONFLICT', message: /has not been heard/ })
+    await expect(change('s2', 'voter')).rejects.toMatchObject({ code: 'CONFLICT', message: /is unresponsive/ })
     world.network.heal()
     await world.runUntil(() => store.ranges()[0]!.lag.s2 === 0)
     await change('s2', 'voter')
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 
-  test('a lone replica becomes three, by snapshots; then the first one leaves', async () => {
+  test('a single replica grows to three by snapshots, and then the first one leaves', async () => {
     const held = setup(1, [], FOUR, 1)
     const { world, cluster, append, observed } = held
     for (let i = 0; i < 50; i++) await world.resolve(append(`${i % 5}`, 'w'.repeat(10_000)))
@@ -241,7 +241,7 @@ describe('replicas that come and go', () => {
     expect(observed('s2').size).toBe(5)
     await world.resolve(store.transfer('inbox-1', 's2'))
     await world.runUntil(() => cluster.leader('inbox-1') === 's2')
-    // A new leader changes nothing before it knows what the one before had done.
+    // A new leader accepts a change only after it has committed an entry in its term.
     expect((await world.resolve(append('1', 'x')))?.length).toBe(11)
     await world.resolve(cluster.store('s2').change('inbox-1', [{ store: 's1', role: 'none' }]))
     await world.runUntil(() => cluster.store('s1').ranges().length === 0)
@@ -249,7 +249,7 @@ describe('replicas that come and go', () => {
     expect(cluster.engine('s1').bytes('inbox')).toBe(0)
     expect(observed('s1').size).toBe(0)
     expect((await world.resolve(append('0', 'y')))?.length).toBe(12)
-    // It comes back under a number of its own, with everything.
+    // The store rejoins under a new replica id and receives all data.
     await world.resolve(cluster.store('s2').change('inbox-1', [{ store: 's1', role: 'learner' }]))
     await world.runUntil(() => cluster.store('s1').ranges().length === 1)
     expect(
@@ -261,7 +261,7 @@ describe('replicas that come and go', () => {
     expect(observed('s1').get('k0')).toBe(observed('s2').get('k0'))
   })
 
-  test.each(['awake', 'asleep'])('a learner that missed its removal %s asks, and goes', async (when) => {
+  test.each(['awake', 'asleep'])('a learner that missed its removal while %s asks its peers and is destroyed', async (when) => {
     const { world, cluster, append } = setup(1, [], FOUR, 3)
     await world.resolve(append('a', 'x'))
     const leader = cluster.leader('inbox-1')!
@@ -275,13 +275,13 @@ describe('replicas that come and go', () => {
     await world.runUntil(() => cluster.store('s4').ranges().length === 0)
   })
 
-  test('a store that dies between its removal and its end comes up without the replica', async () => {
+  test('a store that crashes after applying its removal restarts without the replica', async () => {
     for (let afterMs = 0; afterMs < 20; afterMs += 0.5) {
       const { world, cluster, append } = setup(1 + 10 * afterMs, [], FOUR, 3)
       await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
       const leader = cluster.leader('inbox-1')!
       const away = STORES.find((each) => each !== leader)!
-      // While a split is on its way to the disk, nobody is told of what comes after it.
+      // While a split is being written, later entries do not complete.
       const split = cluster.store(leader).split('inbox', bytes('km'))
       await world.run(0.01)
       await world.resolve(cluster.store(leader).change('inbox-1', [{ store: away, role: 'none' }]))
@@ -298,18 +298,18 @@ describe('replicas that come and go', () => {
     }
   })
 
-  test('a state from before a replica was one of the group is not sent to it', async () => {
+  test('a snapshot that predates a replica is not sent to it', async () => {
     const { world, cluster, append, observed } = setup(1, [], FOUR, 3)
     await world.resolve(append('a', 'x'))
     const leader = cluster.leader('inbox-1')!
-    // What the leader applies does not land, though the others' disks let it commit.
+    // The leader's writes stall, while the other replicas' disks let it commit.
     cluster.machine(leader).writeMsMax = 2_000
     await world.resolve(cluster.store(leader).change('inbox-1', [{ store: 's4', role: 'learner' }]))
     await world.runUntil(() => cluster.store('s4').ranges().length === 1)
     await world.runUntil(() => observed('s4').get('ka') === 'x')
   })
 
-  test('a number is never used twice, whoever leads', async () => {
+  test('a replica id is never reused, even by another leader', async () => {
     const held = setup(1, [], FOUR, 3)
     const { world, cluster, append } = held
     await world.resolve(append('a', 'x'))
@@ -331,7 +331,7 @@ describe('replicas that come and go', () => {
     expect(place()!.replica).toBe(5)
   })
 
-  test('a replica that was away for longer than the log is given the state again', async () => {
+  test('a replica that was offline for longer than the log lasts receives a snapshot', async () => {
     const held = setup(1)
     const { world, cluster, append, observed } = held
     await world.resolve(append('a', 'x'))
@@ -344,8 +344,8 @@ describe('replicas that come and go', () => {
     expect(cluster.health()).toEqual([])
   })
 
-  test('a state that takes long is not overtaken by the log', async () => {
-    // Packets keep their order, as on a link: a chunk that overtakes another one ends its stream.
+  test('the log is not compacted past a slow snapshot', async () => {
+    // Keep packets in order, as a real link does: a reordered chunk aborts the snapshot.
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 1, delayMsMax: 1 } })
     const sent: string[] = []
     const cluster = new SimulatedCluster({
@@ -369,7 +369,7 @@ describe('replicas that come and go', () => {
     expect(sent.filter((type) => type === 'offer')).toHaveLength(1)
   })
 
-  test('what comes while a state is on its way is kept until its receiver has that too', async () => {
+  test('entries appended during a snapshot are kept until its receiver has them', async () => {
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
     const sent: string[] = []
     const cluster = new SimulatedCluster({
@@ -384,7 +384,7 @@ describe('replicas that come and go', () => {
     for (let i = 0; i < 20; i++) await world.resolve(append(`${i}`, 'w'.repeat(100_000)))
     const leader = cluster.leader('inbox-1')!
     await world.resolve(cluster.store(leader).change('inbox-1', [{ store: 's4', role: 'learner' }]))
-    // Some 300 kB while the state is sent.
+    // Append about 300 kB while the snapshot is being sent.
     for (let i = 0; !sent.includes('done') || i < 100; i++) {
       await world.resolve(append(`more${i}`, 'w'.repeat(10_000)))
       await world.run(80)
@@ -393,11 +393,11 @@ describe('replicas that come and go', () => {
     expect(cluster.store('s4').ranges()[0]!.index).toBe(cluster.store(leader).ranges()[0]!.index)
   })
 
-  test('who is needed for a majority is given its state, however long that takes', async () => {
+  test('a replica that is needed for the quorum receives its snapshot, however long that takes', async () => {
     const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
     const cluster = new SimulatedCluster({
       ...{ world, stores: STORES, coprocessor: () => new Toy(), makeObserver: () => new ToyObserver() },
-      // 5 s, more than twice what a leader goes on without a majority.
+      // The snapshot takes 5 s, more than twice as long as a leader lasts without a quorum.
       store: { snapshotBytesPerSecond: 600_000, limits: { logBytesGroup: 100_000, logBytesMax: 200_000 } },
     })
     const client = cluster.client()
@@ -412,7 +412,7 @@ describe('replicas that come and go', () => {
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 
-  test.each(seeds(10))('a state that is interrupted is begun again, seed %i', async (seed) => {
+  test.each(seeds(10))('an interrupted snapshot is restarted, seed %i', async (seed) => {
     const held = setup(seed, [], FOUR, 1)
     const { world, cluster, append, observed } = held
     const { random } = world
@@ -448,7 +448,7 @@ describe('replicas that come and go', () => {
   })
 })
 
-/** Everything bad at random; then calm, and every acknowledged word is there once, in order, on every store. */
+/** Runs random faults, heals them, and checks that every store has each acknowledged word once and in order. */
 describe('a group of three under chaos', () => {
   test.each(seeds(4))('seed %i', async (seed) => {
     const held = setup(seed, ['kd', 'kg'])

@@ -22,7 +22,7 @@ const entry = (index: number, term: number, data = `${index}`): Entry => ({
 const shown = (entries: readonly Entry[]) =>
   entries.map(({ index, term, data }) => `${index}/${term} ${Buffer.from(data)}`)
 
-/** A log, and the engine that has what was written. */
+/** Creates a log and the engine that receives its writes. */
 function setup(cached = false) {
   const engine = new MemoryEngine()
   const write = (writes: readonly Write[]) =>
@@ -35,7 +35,7 @@ function setup(cached = false) {
 }
 
 describe.each([true, false])('range log, cached: %s', (cached) => {
-  test('gives what was appended, in pages, also when it is opened again', () => {
+  test('returns appended entries in pages, also after reopening', () => {
     const { log, append, reopen } = setup(cached)
     append(entry(2, 1), entry(3, 2), entry(4, 2))
     for (const each of [log, reopen()]) {
@@ -47,7 +47,7 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
     }
   })
 
-  test('a new leader replaces what was not committed', () => {
+  test('a new leader replaces uncommitted entries', () => {
     const { engine, log, append, reopen } = setup(cached)
     append(entry(2, 1), entry(3, 1), entry(4, 1), entry(5, 1))
     append(entry(3, 3, 'new'))
@@ -59,7 +59,7 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
     expect(engine.get('raft', entryKey('r', 5))).toBeUndefined()
   })
 
-  test('drops from the front as much as it may and must', () => {
+  test('compaction respects both the index and the size limit', () => {
     const { engine, log, write, append, reopen } = setup(cached)
     for (let i = 2; i <= 20; i++) append(entry(i, i < 10 ? 1 : 2, `${i}`.padStart(2, '0')))
     const each = log.bytes / 19
@@ -77,7 +77,7 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
     expect([log.firstIndex(), log.lastIndex(), log.bytes, log.term(20)]).toEqual([21, 20, 0, 2])
   })
 
-  test('entries that are settled are read once, and are not on disk', () => {
+  test('memory-only entries can be read once and are never written', () => {
     const { engine, log, write, append, reopen } = setup(cached)
     append(entry(2, 1), entry(3, 1))
     for (const index of [4, 5]) write(log.settle([entry(index, 2)], { term: 2, vote: 1, commit: index - 1 }))
@@ -94,7 +94,7 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
     }
   })
 
-  test('begins anew after a snapshot, and ends', () => {
+  test('restarts after a snapshot, and can be removed', () => {
     const { engine, log, write, append, reopen } = setup(cached)
     append(entry(2, 1), entry(3, 1))
     write(log.restart(10, 4, { term: 4, vote: null, commit: 10 }))
@@ -108,11 +108,11 @@ describe.each([true, false])('range log, cached: %s', (cached) => {
   })
 })
 
-test('a log with a hole is named, and not used', () => {
+test('a log with a gap fails to open', () => {
   const { engine, append, reopen } = setup()
   append(entry(2, 1), entry(3, 1), entry(4, 1))
   void engine.write({ writes: [{ family: 'raft', write: { type: 'delete', key: entryKey('r', 3) } }], sync: true })
-  expect(reopen).toThrow('lacks entry 3')
+  expect(reopen).toThrow('expected entry 3')
 })
 
 test('bytes on disk', () => {
@@ -123,8 +123,8 @@ test('bytes on disk', () => {
   const config: Entry = { index: 9, term: 300, type: 'config', data: bytes('x'), change }
   expect(decodeLogEntry(9, encodeLogEntry(config))).toEqual(config)
   expect(decodeLogEntry(9, encodeLogEntry({ ...config, type: 'empty', change: null })).type).toBe('empty')
-  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 9))).toThrow('type is not known')
-  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 1, 0, 1, 9, 1))).toThrow('kind is not known')
+  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 9))).toThrow('unknown entry type')
+  expect(() => decodeLogEntry(9, Uint8Array.of(1, 1, 1, 0, 1, 9, 1))).toThrow('unknown member change type')
   expect(() => decodeLogEntry(9, Uint8Array.of(2))).toThrow('format 2')
   const state = { voters: [1, 2], outgoing: [3], learners: [4], learnersNext: [3], autoLeave: true }
   expect(decodeConfig(encodeConfig(state, 9))).toEqual({ config: state, next: 9 })
@@ -132,11 +132,11 @@ test('bytes on disk', () => {
   expect(decodePlaces(encodePlaces(places))).toEqual(places)
   expect(decodePlaces(new Uint8Array(0))).toEqual([])
   expect([indexOf(entryKey('r', 5)), indexOf(bytes('r\0s')), rangeOfKey(entryKey('r', 5))]).toEqual([5, null, 'r'])
-  // An index may hold any byte, so also the one that ends a name.
+  // An encoded index can contain any byte, including the zero that ends the range id.
   expect(indexOf(entryKey('r', 2 ** 40))).toBe(2 ** 40)
 })
 
-test('an entry that nobody but this replica needs is read from memory, once', () => {
+test('on a single replica, an entry is evicted from the cache when it is read', () => {
   const { engine, log, append } = setup(false)
   append(entry(2, 1), entry(3, 1), entry(4, 1))
   const cursors = vi.spyOn(engine, 'cursor')
@@ -147,7 +147,7 @@ test('an entry that nobody but this replica needs is read from memory, once', ()
   expect(cursors).toHaveBeenCalledTimes(1)
 })
 
-test('entries whose effects have landed hold on to their frames no more, and are still there for others', () => {
+test('entries whose results are written leave the cache, but can still be read for followers', () => {
   const { log, append } = setup(true)
   const frame = bytes('23')
   append({ ...entry(2, 1), data: frame.subarray(0, 1) }, { ...entry(3, 1), data: frame.subarray(1) })

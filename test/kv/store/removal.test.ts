@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { bytes } from '../toy.ts'
 import { LEFT, setup } from './merge-setup.ts'
 
-test.each([1, 2])('a split right behind the removal of a replica makes no child there, seed %i', async (seed) => {
+test.each([1, 2])('a split right after the removal of a replica creates no child on its store, seed %i', async (seed) => {
   const { world, cluster, append, lead, read } = setup({ splits: [], seed })
   await world.resolve(append('z', 'x'))
   await lead(LEFT, 's1')

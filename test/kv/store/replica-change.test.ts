@@ -7,7 +7,7 @@ const REPLICAS = [
   { store: 's2', replica: 2, role: 'learner' },
 ] as const
 
-/** A leader whose log ends at 30,000, and what it knows of the other one. */
+/** Promotes a learner with the given progress, on a leader whose log ends at 30,000. */
 function changes(peer: { match: number; active?: boolean; state?: string }, leads = true) {
   const group = {
     ...{ replica: 1, nextReplica: 3, leads, storeOf: (id: number) => `s${id}` },
@@ -18,19 +18,19 @@ function changes(peer: { match: number; active?: boolean; state?: string }, lead
   return () => memberChanges(descriptor, group, [{ store: 's2', role: 'voter' }]).members
 }
 
-test('a learner becomes a voter when it has come near, and is heard, and has its state', () => {
+test('a learner becomes a voter only if it is nearly caught up, responsive and initialized', () => {
   const voter = [{ id: 2, type: 'add-voter' }]
   expect(changes({ match: 30_000 })()).toEqual(voter)
   expect(changes({ match: 20_000 })()).toEqual(voter)
-  expect(changes({ match: 19_999 })).toThrow('Cannot let store "s2" vote in range "r": it lacks 10001 entries')
-  expect(changes({ match: 30_000, active: false })).toThrow('it has not been heard of late')
-  expect(changes({ match: 30_000, state: 'snapshot' })).toThrow('waits for its state')
-  expect(changes({ match: 0 })).toThrow('waits for its state')
-  // Who does not lead knows nothing of it, and will be told so.
+  expect(changes({ match: 19_999 })).toThrow('Cannot make store "s2" a voter of range "r": it is 10001 entries behind')
+  expect(changes({ match: 30_000, active: false })).toThrow('it is unresponsive')
+  expect(changes({ match: 30_000, state: 'snapshot' })).toThrow('waiting for a snapshot')
+  expect(changes({ match: 0 })).toThrow('waiting for a snapshot')
+  // A follower has no progress information, so it skips the check; Raft then rejects its request.
   expect(changes({ match: 0 }, false)()).toEqual(voter)
 })
 
-test('a change that would leave the group without a majority that is heard is refused', () => {
+test('a change that would leave the group without a reachable quorum is rejected', () => {
   const replicas = [1, 2, 3, 4, 5].map((replica) => ({ store: `s${replica}`, replica, role: 'voter' as const }))
   const dead = [4, 5]
   const group = {
@@ -48,9 +48,9 @@ test('a change that would leave the group without a majority that is heard is re
   const demote = (store: string) => memberChanges(descriptor, group, [{ store, role: 'learner' }])
   expect(remove('s4')).toBe(1)
   expect(remove('s4', 's3')).toBe(2)
-  expect(() => remove('s3')).toThrow('2 of its 4 voters would be heard')
-  expect(() => demote('s2')).toThrow('2 of its 4 voters would be heard')
-  // The leader itself is heard, and may go where the others are enough.
+  expect(() => remove('s3')).toThrow('only 2 of 4 voters would be reachable')
+  expect(() => demote('s2')).toThrow('only 2 of 4 voters would be reachable')
+  // The leader counts as reachable, and may be removed if the others form a quorum.
   dead.length = 0
   expect(remove('s1')).toBe(1)
 })

@@ -6,7 +6,7 @@ import { Store } from '../../../src/kv/store/store.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../toy.ts'
 
-/** Three stores whose replicas are watched; `log` says by store what was heard. */
+/** Starts three stores with watched replicas. `log` has each store's events. */
 function setup(holds = false) {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const names = ['s1', 's2', 's3']
@@ -72,7 +72,7 @@ function setup(holds = false) {
   return { world, stores, log, replicas, held, leader, propose, names }
 }
 
-test('who watches hears of leaders, of what is shown, of splits and merges, and of the end', async () => {
+test('a watcher is notified of leader changes, applied entries, splits, merges and closing', async () => {
   const { world, stores, log, leader, propose, names, replicas } = setup()
   await world.runUntil(() => leader() !== undefined, 30_000)
   const name = leader()!
@@ -97,7 +97,7 @@ test('who watches hears of leaders, of what is shown, of splits and merges, and 
   stores.get(name)!.abandon()
 })
 
-test('an answer that is held back goes out when it is released, or is an error when it is given up', async () => {
+test('a held response is sent when released, and becomes an error when abandoned', async () => {
   const { world, held, leader, propose, stores, replicas } = setup(true)
   await world.runUntil(() => leader() !== undefined, 30_000)
   const [first, second] = [propose('a', 'x'), propose('a', 'y')]
@@ -117,7 +117,7 @@ test('an answer that is held back goes out when it is released, or is an error w
   expect(third).toEqual([{ error, responses: [] }])
 })
 
-test('a leader says whether a majority still follows, who is cut off does not', async () => {
+test('a leader can confirm its leadership with a quorum, but not while partitioned', async () => {
   const { world, leader, replicas, names } = setup()
   await world.runUntil(() => leader() !== undefined, 30_000)
   const name = leader()!

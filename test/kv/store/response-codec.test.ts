@@ -6,8 +6,8 @@ import { ANSWERS } from '../../../src/kv/store/transport/response-codec.ts'
 const again = (values: readonly unknown[]) => ANSWERS.decode(ANSWERS.encode(values))
 const V8 = 0xff
 
-describe('answers on disk', () => {
-  test('plain values are in a form of our own, and come back as they were', () => {
+describe('response codec', () => {
+  test('plain values round-trip in the custom format', () => {
     const plain = fc.anything({ withNullPrototype: false, withBigInt: false, withSparseArray: false, maxDepth: 3 })
     fc.assert(
       fc.property(fc.array(plain), (values) => {
@@ -29,27 +29,27 @@ describe('answers on disk', () => {
   })
 
   test.each([
-    ['half of a pair', ['\ud800']],
-    ['half of a pair in a name', [{ '\udfff': 1 }]],
+    ['a lone surrogate', ['\ud800']],
+    ['a lone surrogate in a key', [{ '\udfff': 1 }]],
     ['a map', [new Map([[1, 2]])]],
     ['a date', [[new Date(5)]]],
-    ['a big number', [5n]],
-  ])('%s is left to V8', (_what, values) => {
+    ['a bigint', [5n]],
+  ])('%s falls back to V8', (_what, values) => {
     expect(ANSWERS.encode(values)[0]).toBe(V8)
     expect(again(values)).toEqual(values)
   })
 
-  test('bytes in a Buffer are plain too: a node with an older Node.js may refuse what V8 writes', () => {
+  test('a Buffer uses the custom format, because an older Node.js may reject the output of V8', () => {
     const written = ANSWERS.encode([{ key: Buffer.of(1, 2) }])
     expect(written[0]).not.toBe(V8)
     expect(ANSWERS.decode(written)).toEqual([{ key: Uint8Array.of(1, 2) }])
   })
 
-  test('what V8 wrote before is read', () => {
+  test('data written by the V8 serializer can be read', () => {
     expect(ANSWERS.decode(serialize([1, { a: 'b' }]))).toEqual([1, { a: 'b' }])
   })
 
-  test('damaged bytes are an error', () => {
+  test('corrupt bytes cause an error', () => {
     for (const bytes of [[1], [1, 1], [1, 1, 99], [1, 1, 5, 1, 0], [1, 0, 0], [1, 200, 1]]) {
       expect(() => ANSWERS.decode(Uint8Array.from(bytes)), String(bytes)).toThrow(/damaged/)
     }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { TimedWork } from '../../../src/kv/store/replica/scheduled-commands.ts'
 
-test('work that is due is asked for in the generation that is applied, though another one is shown yet', () => {
+test('scheduled commands use the latest applied epoch, even before it is published', () => {
   const descriptor = { id: 'inbox-1', epoch: { version: 1, confVersion: 1 } }
   const range = {
     descriptor,
@@ -15,7 +15,7 @@ test('work that is due is asked for in the generation that is applied, though an
   expect(work.take(5, 10)).toMatchObject({ range: 'inbox-1', epochVersion: 2, commands: ['ring'] })
 })
 
-test('an entry that brought nothing to do costs one look, a while later', () => {
+test('an entry that schedules nothing causes one delayed poll', () => {
   let looks = 0
   const nothing = () => {
     looks++

@@ -5,7 +5,7 @@ import { type SnapshotSourceHost, Snapshots } from '../../../src/kv/store/lifecy
 import { nothingGathered } from '../../../src/kv/store/write-batch.ts'
 import { DESCRIPTOR, LIMITS, offerOf, put, records } from '../snapshot/fixture.ts'
 
-test('a sender whose chunks take long leaves half of the time to writes, whatever its credit', async () => {
+test('a sender with slow reads leaves half of the time for writes, whatever its credit', async () => {
   const engine = new MemoryEngine()
   await engine.write({ writes: [...records(), put('inbox', DESCRIPTOR.start!, 'x'.repeat(900))], sync: true })
   let nowMs = 0

@@ -9,7 +9,7 @@ import { Store, type StoreOptions } from '../../../src/kv/store/store.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyResponse } from '../toy.ts'
 
-/** Index of the entry with which the first leader begins. */
+/** The index of the first leader's empty entry. */
 const BEFORE = 2
 
 type Mode = Partial<StoreOptions> & { disk?: 'memory' | 'simulated'; splits?: string[]; world?: World; toy?: Toy }
@@ -43,7 +43,7 @@ function setup({
   return { world, engine, simulated, store, observer, client, toy, append, read, code }
 }
 
-/** An engine whose batches land one by one, when they are let go. */
+/** An engine whose batches complete one at a time, when the test releases them. */
 class HeldEngine extends MemoryEngine {
   readonly held: (() => void)[] = []
   holds = false
@@ -54,8 +54,8 @@ class HeldEngine extends MemoryEngine {
   }
 }
 
-describe('while a batch of a sole voter is under way', () => {
-  test('of two full entries that wait, the second is applied: they do not share the batch', async () => {
+describe('while a batch of a single voter is in flight', () => {
+  test('the second of two full entries is applied, and gets its own batch', async () => {
     const engine = new HeldEngine()
     const { world, append } = setup({ engine, splits: [] })
     await world.resolve(append('a', '0'))
@@ -70,7 +70,7 @@ describe('while a batch of a sole voter is under way', () => {
     }
   })
 
-  test('a few commands gather; many are applied, land in order, and are answered in order', async () => {
+  test('a few commands accumulate; many are applied, then written and answered in order', async () => {
     const engine = new HeldEngine()
     const sizes: number[] = []
     class Counting extends Toy {
@@ -93,7 +93,7 @@ describe('while a batch of a sole voter is under way', () => {
     expect(sizes).toEqual([1, 1])
     await send(200, 300)
     expect(sizes).toEqual([1, 1, 299])
-    // Not a third one: what comes gathers again.
+    // No third entry is started: further commands accumulate again.
     await send(300, 700)
     expect(sizes).toEqual([1, 1, 299])
     expect([engine.held.length, answered.length]).toEqual([1, 0])
@@ -132,23 +132,23 @@ describe.each(['memory', 'simulated'] as const)('store on the %s engine', (disk)
     expect(await world.resolve(read('a'))).toBeNull()
   })
 
-  test('all ranges of a turn share one batch', async () => {
+  test('all ranges share one batch per loop iteration', async () => {
     const { world, engine, append, store } = setup({ disk })
     await world.resolve(append('a', 'start'))
     const before = engine.stats().batches
     const appends = [append('a', 'x'), append('i', 'x'), append('z', 'x'), append('a', 'y')]
     await world.resolve(Promise.all(appends))
     expect(engine.stats().batches).toBe(before + 1)
-    // The state that a range begins with, and what its leader begins with, count too.
+    // The index also counts the initial state and the leader's empty entry.
     expect(store.ranges().map((each) => each.index - BEFORE)).toEqual([2, 1, 1])
   })
 
-  test('a restart goes on with what is on the engine', async () => {
+  test('a restart continues from the state in the engine', async () => {
     const { world, engine, store, append, observer } = setup({ disk })
     await world.resolve(append('a', 'x'))
     await world.resolve(append('z', 'y'))
     await world.resolve(store.split('inbox', bytes('kc')))
-    // The new range's leader begins.
+    // Let the new range's leader commit its first entry.
     await world.run(10)
     const shape = (each: Store) =>
       each.ranges().map(({ descriptor, index, hash, streams }) => ({ descriptor, index, hash, streams }))
@@ -162,7 +162,7 @@ describe.each(['memory', 'simulated'] as const)('store on the %s engine', (disk)
     expect((await world.resolve(again.append('a', 'z')))?.length).toBe(2)
   })
 
-  test('the observer is told when the write is readable, before the answer', async () => {
+  test('the observer is notified when the write is readable, before the response', async () => {
     const { world, client, observer } = setup({ disk })
     const answered: boolean[] = []
     client.mutateWith(bytes('ka'), { type: 'append', key: 'a', word: 'x' }, () =>
@@ -172,7 +172,7 @@ describe.each(['memory', 'simulated'] as const)('store on the %s engine', (disk)
     expect(answered).toEqual([true])
   })
 
-  test('a split moves no data, and both sides go on', async () => {
+  test('a split moves no data, and both ranges keep serving', async () => {
     const { world, store, append, read, observer, client } = setup({ disk, splits: [] })
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
     const late = append('z', 'y')
@@ -187,7 +187,7 @@ describe.each(['memory', 'simulated'] as const)('store on the %s engine', (disk)
     await expect(world.resolve(store.split('dist', bytes('km')))).rejects.toMatchObject({ code: 'RANGE_NOT_FOUND' })
   })
 
-  test('timed work is done once, when it is due, also after a restart', async () => {
+  test('a scheduled command runs once when it is due, also after a restart', async () => {
     const { world, store, engine, append, read, observer } = setup({ disk })
     const startMs = world.clock.now()
     await world.resolve(Promise.all([append('a', 'x', startMs + 5_000), append('z', 'x', startMs + 9_000)]))
@@ -208,7 +208,7 @@ describe.each(['memory', 'simulated'] as const)('store on the %s engine', (disk)
 })
 
 describe('store', () => {
-  test('the timer follows what comes to be due earlier', async () => {
+  test('the timer moves to an earlier deadline', async () => {
     const { world, append, read } = setup()
     const startMs = world.clock.now()
     await world.resolve(append('a', 'x', startMs + 50_000))
@@ -220,7 +220,7 @@ describe('store', () => {
     expect(await world.resolve(read('a'))).toBeNull()
   })
 
-  test('a service that is due and has nothing to do is not asked in a circle', async () => {
+  test('a service that reports a deadline but has no commands is not polled in a busy loop', async () => {
     const toy = new Toy()
     let asked = 0
     toy.due = () => {
@@ -234,7 +234,7 @@ describe('store', () => {
     expect(asked).toBeLessThan(15)
   })
 
-  test('a range that throws is halted and named; the others go on', async () => {
+  test('a range whose coprocessor throws is halted and reported, and the others keep serving', async () => {
     const { world, store, client, append, read, code } = setup()
     await world.resolve(append('a', 'x'))
     expect(await world.resolve(code(client.mutate(bytes('ka'), { type: 'fail' })))).toBe('RANGE_HALTED')
@@ -246,7 +246,7 @@ describe('store', () => {
     expect(await world.resolve(stale)).toBe('x')
   })
 
-  /** A store that is reached without a client: nothing is sent again. */
+  /** Creates a store that is called without a client, so that nothing is retried. */
   function bare(limits: Partial<StoreLimits>) {
     const world = new World({ seed: 1 })
     const disk = world.process('s1').disk('db')
@@ -270,7 +270,7 @@ describe('store', () => {
     return { world, disk, store, results, propose }
   }
 
-  test('beyond the bound a batch is refused, and nothing of it applied', async () => {
+  test('a batch beyond the queue limit is rejected, and none of it is applied', async () => {
     const { world, store, results, propose } = bare({ commandsMax: 3, bytesMax: 1_000 })
     expect(() => store.open(new Toy(), new ToyObserver())).toThrow('twice')
     propose(1, 2)
@@ -285,7 +285,7 @@ describe('store', () => {
     expect(store.ranges()[0]).toMatchObject({ commands: 0, bytes: 0 })
   })
 
-  test('an entry is bounded; what is left follows in the next turns', async () => {
+  test('the size of an entry is bounded, and the rest follows in later entries', async () => {
     const { world, store, results, propose } = bare({ entryCommandsMax: 4 })
     for (let i = 0; i < 5; i++) propose(1 + i * 3, 3)
     await world.runUntil(() => results.length === 5, 1_000)
@@ -295,7 +295,7 @@ describe('store', () => {
     expect(store.ranges()[0]!.index - BEFORE).toBe(8)
   })
 
-  test('batches that waited behind a split are refused and no longer counted', async () => {
+  test('batches queued behind a split are rejected and no longer counted', async () => {
     const { world, store, results, propose } = bare({})
     propose(1, 1)
     await world.runUntil(() => results.length === 1)
@@ -307,7 +307,7 @@ describe('store', () => {
     expect(store.ranges()[0]).toMatchObject({ commands: 0, bytes: 0 })
   })
 
-  test('a failed write ends what is queued behind it', async () => {
+  test('a failed write fails the queued requests', async () => {
     const { world, disk, results, propose } = bare({})
     propose(1, 1)
     world.step()
@@ -317,7 +317,7 @@ describe('store', () => {
     expect(results).toEqual(['STORAGE_FAILED', 'STORAGE_FAILED'])
   })
 
-  /** Everything that an engine holds. */
+  /** Returns all records in an engine. */
   function recordsOf(engine: Engine, only: readonly Family[] = FAMILIES): Batch['writes'] {
     return only.flatMap((family) => {
       const found: Batch['writes'] = []
@@ -329,31 +329,31 @@ describe('store', () => {
     })
   }
 
-  test('what is in the log and not in the data is applied at start, with the same outcome', async () => {
+  test('logged entries that are missing from the data are replayed at startup, with the same result', async () => {
     const { world, engine, store, append } = setup({ splits: [] })
     await world.resolve(append('a', 'x'))
-    // Somebody is to follow: else there is no log.
+    // Add a learner, because a single replica writes no log.
     await world.resolve(store.change(store.ranges()[0]!.descriptor.id, [{ store: 'away', role: 'learner' }]))
     const early = recordsOf(engine)
     await world.resolve(append('a', 'y'))
     await world.resolve(append('b', 'z'))
     const { index, hash } = store.ranges()[0]!
-    // A disk that has the later log and the earlier data, as a replica has whose group went on.
+    // Combine the later log with the earlier data, as after a crash before the results were written.
     const left = new MemoryEngine()
     await left.write({ writes: [...early, ...recordsOf(engine, ['raft'])], sync: true })
     const again = setup({ engine: left, world: new World({ seed: 2 }) })
-    // The learner came with an entry too.
+    // Adding the learner took an entry too.
     expect(again.store.ranges()[0]!.index).toBe(index - 3)
     expect(await again.world.resolve(again.read('a'))).toBe('x y')
     expect(await again.world.resolve(again.read('b'))).toBe('z')
     expect(again.store.ranges()[0]).toMatchObject({ index: index + 1, hash })
-    // Effects that nobody waits for may wait themselves.
+    // Let the deferred writes complete.
     for (const each of [world, again.world]) await each.run(30)
     const data = (each: Engine) => recordsOf(each, ['inbox'])
     expect(data(left)).toEqual(data(engine))
   })
 
-  test('a folder of before there were logs is served on', async () => {
+  test('a data directory from before Raft logs can be served', async () => {
     const { world, engine, append } = setup()
     await world.resolve(append('a', 'x'))
     const left = new MemoryEngine()
@@ -363,7 +363,7 @@ describe('store', () => {
     expect(recordsOf(left, ['raft'])).toHaveLength(3)
   })
 
-  test('a range that is alone keeps no log, and is served after a restart', async () => {
+  test('a single-replica range keeps no log, and is served after a restart', async () => {
     const { world, engine, store, append } = setup({ splits: [] })
     const word = 'w'.repeat(100_000)
     for (let i = 0; i < 60; i++) await world.resolve(append(`${i % 7}`, word))
@@ -374,7 +374,7 @@ describe('store', () => {
     expect((await world.resolve(again.append('0', 'x')))?.length).toBe(10)
   })
 
-  test('ranges that are alone merge and split without a log, whenever the store starts again', async () => {
+  test('single-replica ranges merge and split without a log, across restarts at any point', async () => {
     const engine = new MemoryEngine()
     const world = new World({ seed: 1 })
     const words: string[] = []
@@ -383,7 +383,7 @@ describe('store', () => {
       words.push(`${round}`)
       for (const key of ['a', 'm']) await world.resolve(append(key, `${round}`))
       for (const key of ['a', 'm']) expect(await world.resolve(read(key))).toBe(words.join(' '))
-      // What was begun before comes to its end.
+      // Let an interrupted merge finish.
       await world.run(5_000)
       const [left, right] = store
         .ranges()
@@ -392,7 +392,7 @@ describe('store', () => {
       const change = right === undefined ? store.split('inbox', bytes('kh')) : store.merge(left!.id, right.id)
       if (round % 3 > 0) expect(await world.resolve(code(change))).toBe('ok')
       else void code(change)
-      // Sometimes it stops in the middle.
+      // In some rounds, restart partway through.
       for (let steps = round % 3 > 0 ? 0 : round; steps > 0; steps--) world.step()
       store.abandon()
       await world.run(10)
@@ -400,13 +400,13 @@ describe('store', () => {
     expect(engine.bytes('raft')).toBeLessThan(1_000)
   })
 
-  test('batches of ranges that are alone are not spaced', async () => {
+  test('batches of single-replica ranges are not delayed', async () => {
     const { world, append } = setup()
     for (let i = 0; i < 100; i++) await world.resolve(append('a', `${i}`))
     expect(world.elapsedMs).toBe(0)
   })
 
-  test('while a batch is under way the next one gathers', async () => {
+  test('the next batch accumulates while one is in flight', async () => {
     const { world, engine, append, simulated } = setup({ disk: 'simulated' })
     await world.resolve(append('a', 'w'))
     const before = engine.stats().batches
@@ -422,7 +422,7 @@ describe('store', () => {
     expect(engine.stats().batches).toBe(before + 2)
   })
 
-  test('a failed write stops the store, and says so', async () => {
+  test('a failed write stops the store and is reported', async () => {
     const failures: Error[] = []
     const { world, store, simulated, append, code } = setup({
       disk: 'simulated',
@@ -439,7 +439,7 @@ describe('store', () => {
     await world.resolve(store.close())
   })
 
-  test('close ends what is queued, then refuses', async () => {
+  test('close finishes queued requests, then rejects new ones', async () => {
     const { world, store, client, append, code } = setup({ disk: 'simulated' })
     const under = code(append('a', 'x'))
     await world.run(0)
@@ -450,7 +450,7 @@ describe('store', () => {
     await store.close()
   })
 
-  test('entries are applied as read back from their bytes where that is asked for', async () => {
+  test('decodeAlways applies entries after an encoding round trip', async () => {
     const toy = new Toy()
     const { decode } = toy
     toy.decode = (entry) =>
@@ -463,7 +463,7 @@ describe('store', () => {
     expect(await decoded.world.resolve(decoded.read('a'))).toBe('decoded')
   })
 
-  test('figures come from the engine and the ranges', async () => {
+  test('metrics come from the engine and the ranges', async () => {
     const { world, store, append } = setup()
     await world.resolve(append('a', 'x'))
     const seen = new Map<string, number>()
@@ -475,7 +475,7 @@ describe('store', () => {
     expect(seen.get('flockmq_range_halted inbox-3')).toBe(0)
   })
 
-  test('a query that throws is an error for its caller alone', async () => {
+  test('a query that throws fails only its caller', async () => {
     const toy = new Toy()
     toy.query = () => {
       throw new Error('bad query')

@@ -9,7 +9,7 @@ import { World } from '../../sim/world.ts'
 import { bytes, Toy, ToyObserver } from '../toy.ts'
 import { setup } from './merge-setup.ts'
 
-test('a state that was not ended is taken away again, but not what another range has by now', async () => {
+test('a partial snapshot is cleared at startup, except for keys that another range now owns', async () => {
   const { world, cluster, append, read } = setup({ stores: ['s1'] })
   await world.resolve(append('z', 'x'))
   const engine = cluster.engine('s1')
@@ -30,7 +30,7 @@ test('a state that was not ended is taken away again, but not what another range
   expect(await world.resolve(read('z'))).toBe('x')
 })
 
-test('a replica that waits for its state is not made a second time by a late state from before the split', async () => {
+test('a delayed snapshot from before a split does not create an uninitialized replica a second time', async () => {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const late: Packet[] = []
   let delays = true
@@ -51,7 +51,7 @@ test('a replica that waits for its state is not made a second time by a late sta
   await world.resolve(cluster.store(leader).change('inbox-1', [{ store: 's4', role: 'learner' }]))
   await world.runUntil(() => late.length > 0)
   await world.resolve(cluster.store(leader).split('inbox', bytes('km')))
-  // Both parts have offered their states by now.
+  // Wait until both ranges have offered their snapshots.
   await world.runUntil(() => late.length > 1)
   delays = false
   cluster.store('s4').receive(leader, late.slice(0, 1))
@@ -65,7 +65,7 @@ test('a replica that waits for its state is not made a second time by a late sta
   await world.runUntil(() => (cluster.observer('s4') as ToyObserver).state.get('kz') === 'x x')
 })
 
-test('who is being given a state votes when its sender dies', async () => {
+test('a replica that is installing a snapshot votes when the sender dies', async () => {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const stores = ['s1', 's2', 's3']
   let chunks = 0
@@ -88,6 +88,6 @@ test('who is being given a state votes when its sender dies', async () => {
   cluster.crash(leader)
   const deadMs = world.clock.monotonic()
   expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
-  // An election, and the state from the next leader; not the 30 s after which a silent sender is given up.
+  // Allow for an election and a new snapshot, but not for the 30 s sender timeout.
   expect(world.clock.monotonic() - deadMs).toBeLessThan(12_000)
 })

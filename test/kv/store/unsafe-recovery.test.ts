@@ -25,7 +25,7 @@ function setup(voters = 3, splits: string[] = []) {
 
 type Held = ReturnType<typeof setup>
 
-/** Recovers all ranges on the disk of a store that is down. */
+/** Recovers all ranges on the disk of a stopped store. */
 async function recoverOn({ world, cluster }: Held, store: string): Promise<void> {
   const engine = cluster.machine(store).disk('db')
   const plans = planRecovery(engine, store).filter(({ refused, alone }) => refused === null && !alone)
@@ -43,8 +43,8 @@ async function caughtUp({ world, cluster }: Held, range: string, store: string, 
   }, 30_000)
 }
 
-describe('a range of which two of three replicas are lost for ever', () => {
-  test('serves again from the third one, and grows back to three', async () => {
+describe('a range that has permanently lost two of three replicas', () => {
+  test('serves again from the third replica, and grows back to three', async () => {
     const held = setup(3, ['km'])
     const { world, cluster, append, read } = held
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
@@ -77,7 +77,7 @@ describe('a range of which two of three replicas are lost for ever', () => {
       ]),
     )
     const replicas = (store = 's3') => cluster.store(store).ranges()[0]!.descriptor.replicas
-    // The group leaves the configuration between by itself, and all of it hear of that.
+    // Wait until all replicas have left the joint configuration.
     await world.runUntil(
       () =>
         ['s3', 's4', 's5'].every(
@@ -86,13 +86,13 @@ describe('a range of which two of three replicas are lost for ever', () => {
       30_000,
     )
     expect(replicas().map(({ store }) => store)).toEqual(['s3', 's4', 's5'])
-    // Numbers that the lost ones may have given meanwhile are not given again.
+    // Ids that the lost replicas may have assigned are not reused.
     expect(replicas()[1]!.replica).toBeGreaterThan(1_000)
     cluster.crash('s3')
     expect((await world.resolve(append('a', 'z')))?.length).toBe(3)
   })
 
-  test('the others, started again in spite of the warning, are told that they are gone', async () => {
+  test('tells the old replicas that they were removed, if they are restarted despite the warning', async () => {
     const held = setup()
     const { world, cluster, append, read } = held
     await world.resolve(append('a', 'x'))
@@ -107,14 +107,14 @@ describe('a range of which two of three replicas are lost for ever', () => {
     expect(await world.resolve(read('a'))).toBe('x y')
   })
 
-  test('a change of the group that was not made yet is not made, and what follows it in the log stays', async () => {
+  test('discards an unapplied configuration change, but keeps the entries after it', async () => {
     const held = setup()
     const { world, cluster, append, read } = held
     await world.resolve(append('a', 'x'))
     const leader = cluster.leader(RANGE)!
     const others = ['s1', 's2', 's3'].filter((each) => each !== leader)
     for (const store of others) cluster.crash(store)
-    // Both stay in the leader's log: nobody can commit them any more.
+    // Both entries stay in the leader's log, because no quorum can commit them.
     cluster
       .store(leader)
       .change(RANGE, [{ store: 's9', role: 'learner' }])
@@ -136,7 +136,7 @@ describe('a range of which two of three replicas are lost for ever', () => {
   })
 })
 
-test('what cannot be recovered says why; who is alone need not be', async () => {
+test('the plan says why a range cannot be recovered, or that it needs no recovery', async () => {
   const held = setup(1)
   const { world, cluster, append } = held
   await world.resolve(append('a', 'x'))
@@ -145,5 +145,5 @@ test('what cannot be recovered says why; who is alone need not be', async () => 
   cluster.machine('s1').restart()
   const engine = cluster.machine('s1').disk('db')
   expect(planRecovery(engine, 's1')).toMatchObject([{ refused: null, alone: true, others: [] }])
-  expect(planRecovery(engine, 's7')).toMatchObject([{ refused: 'this node has no part in it any more', alone: false }])
+  expect(planRecovery(engine, 's7')).toMatchObject([{ refused: 'this node was removed from the range', alone: false }])
 })

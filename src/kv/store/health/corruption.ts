@@ -22,6 +22,6 @@ export function queryFailed(host: Damaged, cause: unknown, log: Logger): BrokerE
   if (!host.group.sole) host.range.halt(`its data cannot be read: ${cause.message}`)
   if (logged.has(host)) return cause
   logged.add(host)
-  log.error({ range: host.id, err: cause }, 'Cannot read stored data of a range')
+  log.error({ range: host.id, err: cause }, `Cannot read stored data of range "${host.id}": ${cause.message}`)
   return cause
 }
