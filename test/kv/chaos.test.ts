@@ -88,16 +88,22 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
 describe('commands under chaos', () => {
   afterEach(() => vi.restoreAllMocks())
 
-  test.each([...seeds(25), 261])('each is applied once, in order, and gets the correct response, seed %i', async (seed) => {
-    const { chaos, errors } = await run(seed)
-    expect(errors).toBe(0)
-    expect(chaos.store!.ranges().length).toBeGreaterThan(2)
-    expect(chaos.crashes + chaos.splits).toBeGreaterThan(0)
-  })
+  test.each([...seeds(25), 261])(
+    'each is applied once, in order, and gets the correct response, seed %i',
+    async (seed) => {
+      const { chaos, errors } = await run(seed)
+      expect(errors).toBe(0)
+      expect(chaos.store!.ranges().length).toBeGreaterThan(2)
+      expect(chaos.crashes + chaos.splits).toBeGreaterThan(0)
+    },
+  )
 
-  test.each([...seeds(10), 64])('a call that times out neither blocks nor duplicates other calls, seed %i', async (seed) => {
-    await run(seed, { deadlineMs: 400 })
-  })
+  test.each([...seeds(10), 64])(
+    'a call that times out neither blocks nor duplicates other calls, seed %i',
+    async (seed) => {
+      await run(seed, { deadlineMs: 400 })
+    },
+  )
 
   test('every kind of fault occurs', async () => {
     const { chaos } = await run(3, {}, 800)

@@ -152,27 +152,27 @@ export class Lane<Command, Response> {
     if (at === calls.length || this.#sentBytes >= limits.windowBytesMax) return null
     const first = calls[at]!.number
     const previous = at === this.#head ? this.#answered : calls[at - 1]!.number
-    const shipment: Shipment<Command> = {
+    const batch: Shipment<Command> = {
       run: { stream: this.stream, previous, first, count: 0, answered: this.#answered },
       keys: [],
       commands: [],
       bytes: 0,
       early: false,
     }
-    for (; at < calls.length && shipment.commands.length < limits.batchCommandsMax; at++) {
+    for (; at < calls.length && batch.commands.length < limits.batchCommandsMax; at++) {
       const call = calls[at]!
-      if (call.number !== first + shipment.commands.length || call.answered) break
-      if (shipment.bytes > 0 && shipment.bytes + call.bytes > limits.batchBytesMax) break
-      shipment.keys.push(call.key)
-      shipment.commands.push(call.command)
-      shipment.bytes += call.bytes
-      if (call.received !== null) shipment.early = true
+      if (call.number !== first + batch.commands.length || call.answered) break
+      if (batch.bytes > 0 && batch.bytes + call.bytes > limits.batchBytesMax) break
+      batch.keys.push(call.key)
+      batch.commands.push(call.command)
+      batch.bytes += call.bytes
+      if (call.received !== null) batch.early = true
     }
-    shipment.run.count = shipment.commands.length
-    if (this.#forks !== null) this.#markPendingElsewhere(shipment.run, this.#forks)
+    batch.run.count = batch.commands.length
+    if (this.#forks !== null) this.#markPendingElsewhere(batch.run, this.#forks)
     this.#sent = at - this.#head
-    this.#sentBytes += shipment.bytes
-    return shipment
+    this.#sentBytes += batch.bytes
+    return batch
   }
 
   /** Starts a new attempt from the first pending call. */
@@ -276,11 +276,11 @@ export class Lane<Command, Response> {
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<Lane<Command, Response>>): void {
     const apart: [number, number][] = []
-    for (const lane of family) {
-      if (lane === this || lane.length === 0) continue
-      run.answered = Math.min(run.answered, lane.#calls[lane.#head]!.number - 1)
-      for (let at = lane.#indexOf(run.previous + 1); at < lane.#calls.length; at++) {
-        const { number } = lane.#calls[at]!
+    for (const other of family) {
+      if (other === this || other.length === 0) continue
+      run.answered = Math.min(run.answered, other.#calls[other.#head]!.number - 1)
+      for (let at = other.#indexOf(run.previous + 1); at < other.#calls.length; at++) {
+        const { number } = other.#calls[at]!
         if (number >= run.first) break
         apart.push([number, number])
       }

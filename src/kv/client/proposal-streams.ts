@@ -21,8 +21,8 @@ export class Lanes<Command, Response> {
     return this.#open.get(range)
   }
 
-  add(lane: Lane<Command, Response>): void {
-    this.#open.set(lane.descriptor.id, lane)
+  add(stream: Lane<Command, Response>): void {
+    this.#open.set(stream.descriptor.id, stream)
   }
 
   *all(): Iterable<Lane<Command, Response>> {
@@ -31,27 +31,27 @@ export class Lanes<Command, Response> {
   }
 
   /** Whether the stream must wait for older streams of the same range to drain. */
-  isHeld(lane: Lane<Command, Response>): boolean {
-    const { id } = lane.descriptor
+  isHeld(stream: Lane<Command, Response>): boolean {
+    const { id } = stream.descriptor
     for (const each of this.#draining) {
-      if (lane.age > 0 && each.age >= lane.age) return false
+      if (stream.age > 0 && each.age >= stream.age) return false
       if (each.descriptor.id === id && each.length > 0) return true
     }
     return false
   }
 
   /** Returns the streams that are waiting for this one; see {@link isHeld}. */
-  behind(lane: Lane<Command, Response>): Lane<Command, Response>[] {
-    if (lane.age === 0) return []
-    const { id } = lane.descriptor
-    return [...this.all()].filter(({ descriptor, age }) => descriptor.id === id && (age === 0 || age > lane.age))
+  behind(stream: Lane<Command, Response>): Lane<Command, Response>[] {
+    if (stream.age === 0) return []
+    const { id } = stream.descriptor
+    return [...this.all()].filter(({ descriptor, age }) => descriptor.id === id && (age === 0 || age > stream.age))
   }
 
   /** Closes the streams that have finished draining. Returns true if there were any, so that others may proceed. */
   settle(): boolean {
-    if (!this.#draining.some((lane) => lane.length === 0)) return false
-    for (const lane of this.#draining) if (lane.length === 0) lane.close()
-    this.#draining = this.#draining.filter((lane) => lane.length > 0)
+    if (!this.#draining.some((stream) => stream.length === 0)) return false
+    for (const stream of this.#draining) if (stream.length === 0) stream.close()
+    this.#draining = this.#draining.filter((stream) => stream.length > 0)
     return true
   }
 
@@ -65,12 +65,12 @@ export class Lanes<Command, Response> {
     const current = newest(rangeCache.list())
     const age = ++this.#ages
     const arrived: Lane<Command, Response>[] = []
-    for (const lane of [...this.all()]) {
-      const own = current.get(lane.descriptor.id)
-      if (own === undefined || own.epoch.version !== lane.descriptor.epoch.version) lane.rewind()
-      if (own !== undefined) lane.descriptor = own
-      arrived.push(...this.#moved(lane, rangeCache, age))
-      if (own === undefined && lane.length === 0 && lane.age === 0) this.#close(lane)
+    for (const stream of [...this.all()]) {
+      const own = current.get(stream.descriptor.id)
+      if (own === undefined || own.epoch.version !== stream.descriptor.epoch.version) stream.rewind()
+      if (own !== undefined) stream.descriptor = own
+      arrived.push(...this.#moved(stream, rangeCache, age))
+      if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
     // Make the target's open stream drain too, so that future calls queue behind the moved ones.
     for (const { descriptor } of arrived) {
@@ -83,18 +83,18 @@ export class Lanes<Command, Response> {
     this.#draining = [...this.#draining, ...arrived].sort((a, b) => a.age - b.age)
   }
 
-  #moved(lane: Lane<Command, Response>, rangeCache: Landscape, age: number): Iterable<Lane<Command, Response>> {
-    const { id } = lane.descriptor
+  #moved(stream: Lane<Command, Response>, rangeCache: Landscape, age: number): Iterable<Lane<Command, Response>> {
+    const { id } = stream.descriptor
     const forks = new Map<string, Lane<Command, Response>>()
-    const calls: Call<Command, Response>[] = lane.extract((call) => (rangeCache.locate(call.key)?.id ?? id) !== id)
+    const calls: Call<Command, Response>[] = stream.extract((call) => (rangeCache.locate(call.key)?.id ?? id) !== id)
     for (const call of calls) {
       const descriptor = rangeCache.locate(call.key)!
       let fork = forks.get(descriptor.id)
       if (fork === undefined) {
-        fork = lane.fork(descriptor, lane.age === 0 ? age : lane.age)
-        fork.progressMs = lane.progressMs
-        fork.answeredMs = lane.answeredMs
-        fork.servedMs = lane.servedMs
+        fork = stream.fork(descriptor, stream.age === 0 ? age : stream.age)
+        fork.progressMs = stream.progressMs
+        fork.answeredMs = stream.answeredMs
+        fork.servedMs = stream.servedMs
         forks.set(descriptor.id, fork)
       }
       fork.adopt(call)
@@ -102,9 +102,9 @@ export class Lanes<Command, Response> {
     return forks.values()
   }
 
-  #close(lane: Lane<Command, Response>): void {
-    this.#open.delete(lane.descriptor.id)
-    lane.close()
+  #close(stream: Lane<Command, Response>): void {
+    this.#open.delete(stream.descriptor.id)
+    stream.close()
   }
 }
 

@@ -129,18 +129,20 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const deadlineMs = Math.ceil(this.#now() + (options?.deadlineMs ?? this.#limits.deadlineMs))
     const received = options?.received ?? null
     const call = { key, command, done, tag, bytes, deadlineMs, number: 0, received, answered: false, response: null }
-    const lane = this.#unrouted.length > 0 ? null : this.#streamOf(key)
-    if (lane === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(lane, bytes)) {
-      const error = this.#refusal(lane)
-      if (lane !== null) lane.refusals++
+    const stream = this.#unrouted.length > 0 ? null : this.#streamOf(key)
+    if (
+      stream === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(stream, bytes)
+    ) {
+      const error = this.#refusal(stream)
+      if (stream !== null) stream.refusals++
       this.#options.transport.schedule(() => {
-        if (lane !== null) lane.refusals--
+        if (stream !== null) stream.refusals--
         this.#finish({ done, tag }, error, null)
       })
       return
     }
-    if (lane === null) this.#unrouted.push(call)
-    else this.#push(lane, call)
+    if (stream === null) this.#unrouted.push(call)
+    else this.#push(stream, call)
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
@@ -173,8 +175,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const error = this.#closedError()
     this.#queries.close(error)
     for (const call of this.#unrouted.splice(0)) this.#finish(call, error, null)
-    for (const lane of this.#proposalStreams.all()) {
-      for (const call of lane.extract(() => true)) this.#finish(call, error, null)
+    for (const stream of this.#proposalStreams.all()) {
+      for (const call of stream.extract(() => true)) this.#finish(call, error, null)
     }
     this.#proposalStreams.clear()
   }
@@ -183,19 +185,19 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Whether the stream rejects new calls. It also does while a rejection is undelivered, or a smaller command could
    * overtake the rejected one's retry.
    */
-  #isFull(lane: Lane<Command, Response>, bytes: number): boolean {
+  #isFull(stream: Lane<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
-    return lane.refusals > 0 || lane.length >= commandsMax || (lane.length > 0 && lane.bytes + bytes > bytesMax)
+    return stream.refusals > 0 || stream.length >= commandsMax || (stream.length > 0 && stream.bytes + bytes > bytesMax)
   }
 
-  #push(lane: Lane<Command, Response>, call: Call<Command, Response>): void {
-    if (lane.length === 0) {
-      lane.progressMs = this.#now()
-      lane.answeredMs = lane.progressMs
-      lane.lastError = null
+  #push(stream: Lane<Command, Response>, call: Call<Command, Response>): void {
+    if (stream.length === 0) {
+      stream.progressMs = this.#now()
+      stream.answeredMs = stream.progressMs
+      stream.lastError = null
     }
-    lane.push(call)
-    this.#markDirty(lane)
+    stream.push(call)
+    this.#markDirty(stream)
   }
 
   /**
@@ -206,17 +208,17 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     if (this.#unrouted.length === 0) return
     const waiting = new Map<Lane<Command, Response> | null, Call<Command, Response>[]>()
     for (const call of this.#unrouted.splice(0)) {
-      const lane = this.#streamOf(call.key)
-      const before = waiting.get(lane)
+      const stream = this.#streamOf(call.key)
+      const before = waiting.get(stream)
       if (before !== undefined) before.push(call)
-      else if (lane === null || this.#isFull(lane, call.bytes)) waiting.set(lane, [call])
-      else this.#push(lane, call)
+      else if (stream === null || this.#isFull(stream, call.bytes)) waiting.set(stream, [call])
+      else this.#push(stream, call)
     }
     const isDue = (calls: readonly Call<Command, Response>[]) => calls.some(({ deadlineMs }) => deadlineMs <= nowMs)
     const all = [...waiting]
     this.#unrouted = all.flatMap(([, calls]) => (isDue(calls) ? [] : calls))
-    for (const [lane, calls] of all) {
-      if (isDue(calls)) for (const call of calls) this.#finish(call, this.#refusal(lane), null)
+    for (const [stream, calls] of all) {
+      if (isDue(calls)) for (const call of calls) this.#finish(call, this.#refusal(stream), null)
     }
   }
 
@@ -231,12 +233,12 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   #streamOf(key: Uint8Array): Lane<Command, Response> | null {
     const descriptor = this.#closed ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
     if (descriptor === undefined) return null
-    let lane = this.#proposalStreams.of(descriptor.id)
-    if (lane === undefined) {
-      lane = new Lane<Command, Response>(descriptor, this.#newStream())
-      this.#proposalStreams.add(lane)
+    let stream = this.#proposalStreams.of(descriptor.id)
+    if (stream === undefined) {
+      stream = new Lane<Command, Response>(descriptor, this.#newStream())
+      this.#proposalStreams.add(stream)
     }
-    return lane
+    return stream
   }
 
   #newStream(): string {
@@ -248,12 +250,12 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return this.#rangeCache.locate(key)
   }
 
-  #refusal(lane: Lane<Command, Response> | null): BrokerError {
+  #refusal(stream: Lane<Command, Response> | null): BrokerError {
     const { service } = this.#options
     if (this.#closed) return this.#closedError()
-    if (lane === null)
+    if (stream === null)
       return new BrokerError('RANGE_NOT_FOUND', `Cannot run a command: no known range of "${service}" contains its key`)
-    const message = `Range "${lane.descriptor.id}" is overloaded: ${lane.length} commands (${lane.bytes} bytes) are pending`
+    const message = `Range "${stream.descriptor.id}" is overloaded: ${stream.length} commands (${stream.bytes} bytes) are pending`
     return new BrokerError('OVERLOADED', message)
   }
 
@@ -261,10 +263,10 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     return new BrokerError('CLOSED', `The client of "${this.#options.service}" is closed`)
   }
 
-  #markDirty(lane: Lane<Command, Response>): void {
-    if (lane.dirty || lane.waiting) return
-    lane.dirty = true
-    this.#dirty.push(lane)
+  #markDirty(stream: Lane<Command, Response>): void {
+    if (stream.dirty || stream.waiting) return
+    stream.dirty = true
+    this.#dirty.push(stream)
     this.#schedule()
   }
 
@@ -280,107 +282,107 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     if (this.#dirty.length === 0) return
     const lanes = this.#dirty
     this.#dirty = []
-    for (const lane of lanes) {
-      lane.dirty = false
-      if (!lane.waiting && !lane.closed) this.#send(lane)
+    for (const stream of lanes) {
+      stream.dirty = false
+      if (!stream.waiting && !stream.closed) this.#send(stream)
     }
   }
 
-  #send(lane: Lane<Command, Response>): void {
+  #send(stream: Lane<Command, Response>): void {
     const { transport } = this.#options
-    if (this.#proposalStreams.isHeld(lane)) return
-    for (let shipment = lane.ship(this.#limits); shipment !== null; shipment = lane.ship(this.#limits)) {
+    if (this.#proposalStreams.isHeld(stream)) return
+    for (let shipment = stream.ship(this.#limits); shipment !== null; shipment = stream.ship(this.#limits)) {
       const { run } = shipment
-      const { attempt, answered } = lane
-      const { id, epoch } = lane.descriptor
+      const { attempt, answered } = stream
+      const { id, epoch } = stream.descriptor
       const batch = { range: id, epochVersion: epoch.version, ...shipment }
-      transport.propose(this.#leaders.of(lane.descriptor), batch, (error, responses) => {
+      transport.propose(this.#leaders.of(stream.descriptor), batch, (error, responses) => {
         if (this.#closed) return
-        if (error === null) this.#answered(lane, run, responses)
-        else if (attempt === lane.attempt && run.stream === lane.stream) this.#failed(lane, run, answered, error)
+        if (error === null) this.#answered(stream, run, responses)
+        else if (attempt === stream.attempt && run.stream === stream.stream) this.#failed(stream, run, answered, error)
       })
     }
   }
 
-  #answered(lane: Lane<Command, Response>, run: Run, responses: readonly (Response | typeof LOST)[] | null): void {
-    if (run.stream !== lane.stream) return
-    if (responses === null) return lane.receive(run, (call) => this.#received(call))
-    lane.progressMs = this.#now()
-    lane.answeredMs = lane.progressMs
-    lane.servedMs = lane.progressMs
-    lane.failures = 0
-    lane.answer(run, responses)
-    this.#release(lane)
+  #answered(stream: Lane<Command, Response>, run: Run, responses: readonly (Response | typeof LOST)[] | null): void {
+    if (run.stream !== stream.stream) return
+    if (responses === null) return stream.receive(run, (call) => this.#received(call))
+    stream.progressMs = this.#now()
+    stream.answeredMs = stream.progressMs
+    stream.servedMs = stream.progressMs
+    stream.failures = 0
+    stream.answer(run, responses)
+    this.#release(stream)
   }
 
   /** Delivers responses in order, up to the first call that is still pending. */
-  #release(lane: Lane<Command, Response>): void {
-    for (let call = lane.shiftAnswered(); call !== null; call = lane.shiftAnswered()) {
-      if (call.response === LOST) this.#finish(call, this.#lostAnswer(lane), null)
+  #release(stream: Lane<Command, Response>): void {
+    for (let call = stream.shiftAnswered(); call !== null; call = stream.shiftAnswered()) {
+      if (call.response === LOST) this.#finish(call, this.#lostAnswer(stream), null)
       else {
         if (call.received !== null) this.#received(call)
         this.#finish(call, null, call.response)
       }
     }
-    if (lane.unsent > 0) this.#markDirty(lane)
-    if (lane.age === 0 || lane.length > 0 || !this.#proposalStreams.settle()) return
+    if (stream.unsent > 0) this.#markDirty(stream)
+    if (stream.age === 0 || stream.length > 0 || !this.#proposalStreams.settle()) return
     for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
   }
 
-  #lostAnswer(lane: Lane<Command, Response>): BrokerError {
-    const message = `A command on range "${lane.descriptor.id}" was applied, but its response is no longer cached`
+  #lostAnswer(stream: Lane<Command, Response>): BrokerError {
+    const message = `A command on range "${stream.descriptor.id}" was applied, but its response is no longer cached`
     return new BrokerError('UNAVAILABLE', message)
   }
 
   /** Handles a failed batch. `answered` is the stream's acknowledged number at the time the batch was sent. */
-  #failed(lane: Lane<Command, Response>, run: Run, answered: number, error: BrokerError): void {
-    lane.lastError = error
+  #failed(stream: Lane<Command, Response>, run: Run, answered: number, error: BrokerError): void {
+    stream.lastError = error
     const growth = refusesGrowth(error)
     if (ERRORS[error.code].retry === 'never' || growth) {
       // If the disk is full, fail all later commands that need space too. Otherwise they could overtake the callers'
       // retries once space is freed.
       const to = growth ? Number.POSITIVE_INFINITY : run.first + run.count
-      const failed = lane.extract(
+      const failed = stream.extract(
         ({ number, answered, command }) =>
           number >= run.first && number < to && !answered && (!growth || (this.#options.grows?.(command) ?? true)),
       )
       for (const call of failed) this.#finish(call, error, null)
-      this.#release(lane)
+      this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
       // If the range reports less than it had already acknowledged, it has evicted the stream rather than missed a
       // batch. None of the pending calls was applied there.
       const { applied } = (error.hint ?? {}) as { applied?: number }
-      if (applied !== undefined && applied < answered) lane.renew(this.#newStream())
+      if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
     // After a disk-full error the remaining commands need no space, so they can be resent immediately.
     const learned = this.#learn(error) || growth
-    if (!learned) this.#leaders.doubt(lane.descriptor, error)
-    this.#retry(lane, learned)
+    if (!learned) this.#leaders.doubt(stream.descriptor, error)
+    this.#retry(stream, learned)
   }
 
   /**
    * Resends from the first pending call: immediately if the error brought new routing information, otherwise after a
    * backoff.
    */
-  #retry(lane: Lane<Command, Response>, learned: boolean): void {
-    if (lane.closed) return
-    lane.rewind()
-    if (lane.length === 0) return
-    lane.failures++
-    lane.progressMs = this.#now()
+  #retry(stream: Lane<Command, Response>, learned: boolean): void {
+    if (stream.closed) return
+    stream.rewind()
+    if (stream.length === 0) return
+    stream.failures++
+    stream.progressMs = this.#now()
     // Limit immediate retries, or two replicas that redirect to each other would cause a busy loop.
-    if (learned && (lane.failures <= 3 || lane.waited)) {
-      lane.waited = false
-      this.#markDirty(lane)
+    if (learned && (stream.failures <= 3 || stream.waited)) {
+      stream.waited = false
+      this.#markDirty(stream)
       return
     }
-    if (lane.waiting) return
-    lane.waiting = true
-    this.#options.clock.after(this.#backoffMs(lane.failures), () => {
-      lane.waiting = false
-      lane.waited = true
-      lane.progressMs = this.#now()
-      this.#markDirty(lane)
+    if (stream.waiting) return
+    stream.waiting = true
+    this.#options.clock.after(this.#backoffMs(stream.failures), () => {
+      stream.waiting = false
+      stream.waited = true
+      stream.progressMs = this.#now()
+      this.#markDirty(stream)
     })
   }
 
@@ -412,8 +414,8 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
     // Deliver the responses that were queued behind a call that has now moved to another stream.
-    for (const lane of [...this.#proposalStreams.all()]) this.#release(lane)
-    for (const lane of this.#proposalStreams.all()) this.#markDirty(lane)
+    for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
+    for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
 
   #tick(): void {
@@ -421,24 +423,25 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
     const nowMs = this.#now()
     this.#routeUnrouted(nowMs)
     let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
-    for (const lane of [...this.#proposalStreams.all()]) {
-      if (lane.length === 0) continue
-      const isCutOff = this.#queries.isCutOff(lane.descriptor, nowMs - lane.answeredMs)
+    for (const stream of [...this.#proposalStreams.all()]) {
+      if (stream.length === 0) continue
+      const isCutOff = this.#queries.isCutOff(stream.descriptor, nowMs - stream.answeredMs)
       // Extend the deadline while the range is making progress. Failing calls that are about to be served would only
       // cause retries.
-      const isProgressing = lane.servedMs > 0 && nowMs - lane.servedMs < this.#limits.attemptMs
+      const isProgressing = stream.servedMs > 0 && nowMs - stream.servedMs < this.#limits.attemptMs
       const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
-      if (isCutOff || lane.overdue(dueMs)) this.#expire(lane, isCutOff ? 'NO_QUORUM' : overdueCode(lane.lastError))
-      if (lane.sent > 0 && !lane.waiting && nowMs - lane.progressMs >= this.#attemptTimeoutMs(lane)) {
-        const message = `No response from range "${lane.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(lane))} ms`
-        lane.lastError = new BrokerError('TIMEOUT', message)
+      if (isCutOff || stream.overdue(dueMs))
+        this.#expire(stream, isCutOff ? 'NO_QUORUM' : overdueCode(stream.lastError))
+      if (stream.sent > 0 && !stream.waiting && nowMs - stream.progressMs >= this.#attemptTimeoutMs(stream)) {
+        const message = `No response from range "${stream.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(stream))} ms`
+        stream.lastError = new BrokerError('TIMEOUT', message)
         this.#learn(null)
-        this.#leaders.doubt(lane.descriptor, lane.lastError)
-        this.#retry(lane, false)
+        this.#leaders.doubt(stream.descriptor, stream.lastError)
+        this.#retry(stream, false)
       }
     }
     // Check this last, because the cache updates above may have moved calls to new streams.
-    for (const lane of this.#proposalStreams.all()) if (lane.length > 0) busy = true
+    for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
@@ -455,12 +458,12 @@ export class RoutedClient<Command, Response, Query, Answer> implements RangeClie
    * Fails all pending calls of the stream and of the streams waiting for it. Otherwise later calls could overtake the
    * callers' retries.
    */
-  #expire(lane: Lane<Command, Response>, code: ErrorCode): void {
-    const message = `A command on range "${lane.descriptor.id}" timed out: ${lane.lastError?.message ?? 'no response'}`
-    const error = new BrokerError(code, message, { cause: lane.lastError })
-    const lanes = [lane, ...this.#proposalStreams.behind(lane)]
+  #expire(stream: Lane<Command, Response>, code: ErrorCode): void {
+    const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`
+    const error = new BrokerError(code, message, { cause: stream.lastError })
+    const lanes = [stream, ...this.#proposalStreams.behind(stream)]
     const calls = lanes.flatMap((each) => each.extract(({ answered }) => !answered))
-    this.#options.transport.abandon?.(lane.descriptor)
+    this.#options.transport.abandon?.(stream.descriptor)
     for (const call of calls) this.#finish(call, error, null)
     for (const each of lanes) {
       this.#release(each)

@@ -95,8 +95,8 @@ export class Service<Command, Response, Query, Answer, Effect>
     return this.#initialized.get(range)
   }
 
-  wake(host: Hosted): void {
-    this.#context.wake(host)
+  wake(localReplica: Hosted): void {
+    this.#context.wake(localReplica)
   }
 
   /**
@@ -132,9 +132,9 @@ export class Service<Command, Response, Query, Answer, Effect>
       if (lossy) this.#dropUntrusted(each.descriptor, each.replica, LOSS)
       else this.#openUninitialized(each)
     }
-    for (const host of this.#initialized.values()) {
-      this.observer.opened(host.descriptor, host.range.reader)
-      this.#context.wake(host)
+    for (const localReplica of this.#initialized.values()) {
+      this.observer.opened(localReplica.descriptor, localReplica.range.reader)
+      this.#context.wake(localReplica)
     }
   }
 
@@ -148,23 +148,23 @@ export class Service<Command, Response, Query, Answer, Effect>
     const { id } = child.descriptor
     const log = RangeLog.open(this.#context.engine, id)
     assert(log !== null, `The split must have created the log of range "${id}"`)
-    const host = this.#openRange({ ...child, log }, child.streams)
+    const localReplica = this.#openRange({ ...child, log }, child.streams)
     // The parent's leader campaigns first, to avoid an election timeout. It still needs the votes of the other
     // replicas.
-    if (leads) host.group.step({ type: 'campaign' })
-    this.#context.opened(host)
-    return host
+    if (leads) localReplica.group.step({ type: 'campaign' })
+    this.#context.opened(localReplica)
+    return localReplica
   }
 
   /**
    * Sends a Raft message to the recipient's store. If that store is unknown the message is dropped, which Raft
    * tolerates.
    */
-  send(host: RangeHost<Command, Response, Query, Answer, Effect>, message: Message): void {
-    const store = host.group.storeOf(message.to)
+  send(localReplica: RangeHost<Command, Response, Query, Answer, Effect>, message: Message): void {
+    const store = localReplica.group.storeOf(message.to)
     if (store === undefined) return
-    if (message.type === 'snapshot') this.#context.requestSnapshot(host as never, message.to, store)
-    else this.#context.send(store, { type: 'raft', range: host.id, message })
+    if (message.type === 'snapshot') this.#context.requestSnapshot(localReplica as never, message.to, store)
+    else this.#context.send(store, { type: 'raft', range: localReplica.id, message })
   }
 
   /**
@@ -209,29 +209,36 @@ export class Service<Command, Response, Query, Answer, Effect>
       'Cannot bootstrap a service that already has replicas',
     )
     for (const each of beginRanges(this.#context.engine, this.coprocessor.service, beginning, meta, raft)) {
-      const host = this.#openRange(each)
-      this.observer.opened(host.descriptor, host.range.reader)
-      this.#context.wake(host)
+      const localReplica = this.#openRange(each)
+      this.observer.opened(localReplica.descriptor, localReplica.range.reader)
+      this.#context.wake(localReplica)
     }
   }
 
   /** Destroys a replica that was removed from its group, or whose range was merged into another. */
-  remove(host: Hosted, absorption: Absorption | null = null): void {
-    const { id } = host
-    if (this.replica(id) !== host) return
-    if (host instanceof RangeHost && !host.settled) {
-      host.leave()
-      return this.wake(host)
+  remove(localReplica: Hosted, absorption: Absorption | null = null): void {
+    const { id } = localReplica
+    if (this.replica(id) !== localReplica) return
+    if (localReplica instanceof RangeHost && !localReplica.settled) {
+      localReplica.leave()
+      return this.wake(localReplica)
     }
-    this.#closeReplica(host, absorption === null ? 'was removed from its group' : 'was merged into another range')
-    this.#erase({ ...this.#boundsOf(host), id }, host.group.log, { replica: host.group.replica, absorption })
+    this.#closeReplica(
+      localReplica,
+      absorption === null ? 'was removed from its group' : 'was merged into another range',
+    )
+    this.#erase({ ...this.#boundsOf(localReplica), id }, localReplica.group.log, {
+      replica: localReplica.group.replica,
+      absorption,
+    })
   }
 
   /** Handles a report from another store that `range` was merged into another range. */
   wasAbsorbed(range: string, proof: Absorption): void {
-    const host = this.replica(range)
-    if (host === undefined || this.#isInstalling(proof.into)) return
-    if (!isNeeded(this.#initialized.values(), this.#boundsOf(host), proof, [host])) this.remove(host, proof)
+    const localReplica = this.replica(range)
+    if (localReplica === undefined || this.#isInstalling(proof.into)) return
+    if (!isNeeded(this.#initialized.values(), this.#boundsOf(localReplica), proof, [localReplica]))
+      this.remove(localReplica, proof)
   }
 
   /**
@@ -239,68 +246,70 @@ export class Service<Command, Response, Query, Answer, Effect>
    * returns 'waits' and wakes `by` on each step. Returns null if there is no such replica.
    */
   rightOf(by: Hosted, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
-    const host = this.#initialized.get(right.id)
-    if (host === undefined)
+    const localReplica = this.#initialized.get(right.id)
+    if (localReplica === undefined)
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
-    const isFrozen = host.range.merge.frozen?.index === index
-    if (isFrozen && host.settled && host.range.settled) return host.range
+    const isFrozen = localReplica.range.merge.frozen?.index === index
+    if (isFrozen && localReplica.settled && localReplica.range.settled) return localReplica.range
     // The log up to the freeze is on this disk. Wake the right replica only once: each of its steps wakes `by`, so they
     // would loop.
-    host.group.learnCommitted(index, term)
-    if (host.awaitedBy !== by) this.wake(host)
-    host.awaitedBy = by
+    localReplica.group.learnCommitted(index, term)
+    if (localReplica.awaitedBy !== by) this.wake(localReplica)
+    localReplica.awaitedBy = by
     return 'waits'
   }
 
   /** Removes a replica whose range was merged into the local range `by`. Its data stays. */
   absorb(range: string, by: RangeDescriptor): void {
-    const host = this.#initialized.get(range)!
-    this.#closeReplica(host, `was merged into range "${by.id}"`, false)
-    const gone = { replica: host.group.replica, absorption: { into: by.id, version: by.epoch.version } }
+    const localReplica = this.#initialized.get(range)!
+    this.#closeReplica(localReplica, `was merged into range "${by.id}"`, false)
+    const gone = { replica: localReplica.group.replica, absorption: { into: by.id, version: by.epoch.version } }
     this.#gone.set(range, gone)
     const record = encodeGone(gone.replica, gone.absorption)
-    this.#context.writeLast(forgetting(host.service, range, host.group.log, record))
+    this.#context.writeLast(forgetting(localReplica.service, range, localReplica.group.log, record))
   }
 
   /** Notifies the merge loop that the replica's merge state changed or that it became leader. */
-  merging(host: RangeHost<Command, Response, Query, Answer, Effect>): void {
-    this.#context.merging(host as never)
+  merging(localReplica: RangeHost<Command, Response, Query, Answer, Effect>): void {
+    this.#context.merging(localReplica as never)
   }
 
   /** Deletes all replicas without leaving tombstones, to abandon a cluster that this node bootstrapped. */
   reset(): void {
-    for (const host of [...this.replicas()]) {
-      this.#closeReplica(host, 'belonged to an abandoned cluster')
-      this.#erase({ ...this.#boundsOf(host), id: host.id }, host.group.log, null)
+    for (const localReplica of [...this.replicas()]) {
+      this.#closeReplica(localReplica, 'belonged to an abandoned cluster')
+      this.#erase({ ...this.#boundsOf(localReplica), id: localReplica.id }, localReplica.group.log, null)
     }
   }
 
   /** Decides whether to accept a snapshot offer. If so, closes the replica and returns the receiver. */
   admit(offer: SnapshotOffer): Admission | 'needless' | { refused: string } {
     const { descriptor, snapshot, to, term } = offer
-    const host = this.replica(descriptor.id)
-    if (host === undefined || host.group.replica !== to) return { refused: 'the target replica does not exist' }
+    const localReplica = this.replica(descriptor.id)
+    if (localReplica === undefined || localReplica.group.replica !== to)
+      return { refused: 'the target replica does not exist' }
     if (!descriptor.replicas.some(({ replica, store }) => replica === to && store === this.#context.storeId)) {
       return { refused: 'the snapshot predates the target replica' }
     }
-    if (!host.group.wants(snapshot, term)) {
+    if (!localReplica.group.wants(snapshot, term)) {
       // A replica that was cleared for a newer snapshot still needs one, but cannot use this one.
-      return host instanceof NewcomerHost ? { refused: 'the snapshot is too old' } : 'needless'
+      return localReplica instanceof NewcomerHost ? { refused: 'the snapshot is too old' } : 'needless'
     }
-    if (host instanceof RangeHost && !host.settled) return { refused: 'the replica is still writing applied entries' }
+    if (localReplica instanceof RangeHost && !localReplica.settled)
+      return { refused: 'the replica is still writing applied entries' }
     // The snapshot includes the data of ranges that were merged into this one, so their local replicas are obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
-    const absorbed = absorbedBy(this.#initialized.values(), descriptor, [host])
-    if (this.#covering(descriptor, [host, ...absorbed]).length > 0) {
+    const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
+    if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
       return { refused: 'the snapshot overlaps another replica' }
     }
     if (!absorbed.every(({ settled }) => settled))
       return { refused: 'an overlapping replica is still writing applied entries' }
-    this.#closeReplica(host, 'is being replaced by a snapshot')
+    this.#closeReplica(localReplica, 'is being replaced by a snapshot')
     const proof = { into: descriptor.id, version: descriptor.epoch.version }
     for (const each of absorbed) this.remove(each, proof)
-    const { log } = host.group
-    const boundaries = this.#spansToClear(host, descriptor)
+    const { log } = localReplica.group
+    const boundaries = this.#spansToClear(localReplica, descriptor)
     const receiver = receiverOf(offer, log, boundaries, this.#context.monotonic())
     return {
       receiver,
@@ -312,25 +321,27 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   close(): void {
-    for (const host of this.#initialized.values()) this.observer.closed(host.descriptor)
+    for (const localReplica of this.#initialized.values()) this.observer.closed(localReplica.descriptor)
   }
 
   /** At that key, or near it: where the service may be cut. */
   split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {
     const key = cutFor(this.coprocessor, near) ?? FIRST_KEY
-    const host = [...this.#initialized.values()].find((each) => within(key, each.descriptor))
-    if (host === undefined) return answer(this.#notFound('that contains the key'))
-    host.enqueueSplit(key, child, answer)
-    this.#context.wake(host)
+    const localReplica = [...this.#initialized.values()].find((each) => within(key, each.descriptor))
+    if (localReplica === undefined) return answer(this.#notFound('that contains the key'))
+    localReplica.enqueueSplit(key, child, answer)
+    this.#context.wake(localReplica)
   }
 
   propose(_store: string, batch: CommandBatch<Command>, answer: BatchAnswer<Response>): void {
-    const host = this.#initialized.get(batch.range)
+    const localReplica = this.#initialized.get(batch.range)
     const error =
       this.#context.refusal() ??
       lackOfSpace(this.#context.pressure(), this.coprocessor, batch.commands) ??
-      (host === undefined ? this.#notFound(`"${batch.range}"`, batch.keys[0]) : host.enqueue(batch, answer))
-    if (error === null) this.#context.wake(host!)
+      (localReplica === undefined
+        ? this.#notFound(`"${batch.range}"`, batch.keys[0])
+        : localReplica.enqueue(batch, answer))
+    if (error === null) this.#context.wake(localReplica!)
     else this.#context.schedule(() => answer(error, []))
   }
 
@@ -340,7 +351,7 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   landscape(): readonly RangeDescriptor[] {
-    return [...this.#initialized.values()].map((host) => host.descriptor)
+    return [...this.#initialized.values()].map((localReplica) => localReplica.descriptor)
   }
 
   schedule(flush: () => void): void {
@@ -348,21 +359,22 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   #query(request: QueryRequest<Query>, answer: QueryAnswer<Answer>): void {
-    const host = this.#initialized.get(request.range)
+    const localReplica = this.#initialized.get(request.range)
     const refusal =
-      this.#context.refusal() ?? (host === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
+      this.#context.refusal() ?? (localReplica === undefined ? this.#notFound(`"${request.range}"`, request.key) : null)
     if (refusal !== null) return answer(refusal, null)
-    const run = (error: BrokerError | null) => (error ? answer(error, null) : this.#read(host!, request, answer))
-    if (!request.linearizable || host!.read(run)) run(null)
-    else this.#context.wake(host!)
+    const run = (error: BrokerError | null) =>
+      error ? answer(error, null) : this.#read(localReplica!, request, answer)
+    if (!request.linearizable || localReplica!.read(run)) run(null)
+    else this.#context.wake(localReplica!)
   }
 
   #read(
-    host: RangeHost<Command, Response, Query, Answer, Effect>,
+    localReplica: RangeHost<Command, Response, Query, Answer, Effect>,
     request: QueryRequest<Query>,
     answer: QueryAnswer<Answer>,
   ): void {
-    const { range, traffic } = host
+    const { range, traffic } = localReplica
     const error = range.checkQuery(request.epochVersion, request.key, request.linearizable)
     // A halted range still serves non-linearizable reads from its applied state.
     if (error !== null && (error.code !== 'RANGE_HALTED' || request.linearizable)) return answer(error, null)
@@ -371,7 +383,7 @@ export class Service<Command, Response, Query, Answer, Effect>
     try {
       found = range.query(request.query, this.#context.now())
     } catch (cause) {
-      return answer(queryFailed(host, cause, this.#context.log), null)
+      return answer(queryFailed(localReplica, cause, this.#context.log), null)
     }
     answer(null, found)
   }
@@ -396,16 +408,16 @@ export class Service<Command, Response, Query, Answer, Effect>
       ...{ replica: own.replica, replicas: descriptor.replicas, log, config, nextReplica: next },
       ...{ applied: applied.index, random, limits: raftLimits },
     })
-    const host = new RangeHost(this, range, group, limits)
-    this.#initialized.set(id, host)
-    group.watcher = this.#context.watch?.(watched(host, () => this.wake(host))) ?? null
-    return host
+    const localReplica = new RangeHost(this, range, group, limits)
+    this.#initialized.set(id, localReplica)
+    group.watcher = this.#context.watch?.(watched(localReplica, () => this.wake(localReplica))) ?? null
+    return localReplica
   }
 
   #reopen(id: string): void {
-    const host = this.#openRange(loadRange(this.#context.engine, this.coprocessor.service, id))
-    this.observer.opened(host.descriptor, host.range.reader)
-    this.#context.opened(host)
+    const localReplica = this.#openRange(loadRange(this.#context.engine, this.coprocessor.service, id))
+    this.observer.opened(localReplica.descriptor, localReplica.range.reader)
+    this.#context.opened(localReplica)
   }
 
   #addUninitialized(
@@ -424,9 +436,12 @@ export class Service<Command, Response, Query, Answer, Effect>
       const store = group.storeOf(message.to)
       if (store !== undefined) this.#context.send(store, { type: 'raft', range: descriptor.id, message })
     }
-    const host = new NewcomerHost({ descriptor, group, emptiedFor, send, wake: (each) => this.wake(each) }, known)
-    this.#uninitialized.set(descriptor.id, host)
-    this.#context.opened(host)
+    const localReplica = new NewcomerHost(
+      { descriptor, group, emptiedFor, send, wake: (each) => this.wake(each) },
+      known,
+    )
+    this.#uninitialized.set(descriptor.id, localReplica)
+    this.#context.opened(localReplica)
   }
 
   /**
@@ -453,12 +468,14 @@ export class Service<Command, Response, Query, Answer, Effect>
   }
 
   /** Closes a replica: cancels its snapshots, fails its pending requests and stops routing to it. */
-  #closeReplica(host: Hosted, why: string, notifyObserver = true): void {
-    this.#context.cancelSnapshots(host, `the replica ${why}`)
-    host.abort(new BrokerError('REPLICA_GONE', `The replica of range "${host.id}" on this store ${why}`))
-    const wasOpen = this.#initialized.delete(host.id)
-    if (wasOpen && notifyObserver && host instanceof RangeHost) this.observer.closed(host.descriptor)
-    this.#uninitialized.delete(host.id)
+  #closeReplica(localReplica: Hosted, why: string, notifyObserver = true): void {
+    this.#context.cancelSnapshots(localReplica, `the replica ${why}`)
+    localReplica.abort(
+      new BrokerError('REPLICA_GONE', `The replica of range "${localReplica.id}" on this store ${why}`),
+    )
+    const wasOpen = this.#initialized.delete(localReplica.id)
+    if (wasOpen && notifyObserver && localReplica instanceof RangeHost) this.observer.closed(localReplica.descriptor)
+    this.#uninitialized.delete(localReplica.id)
   }
 
   #isInstalling(range: string): boolean {
@@ -470,15 +487,16 @@ export class Service<Command, Response, Query, Answer, Effect>
    * Returns the key spans to clear before a snapshot install: the replica's own, or those left by an interrupted
    * install.
    */
-  #spansToClear(host: Hosted, descriptor: RangeDescriptor): Bounds[] {
-    if (host instanceof RangeHost) return [this.#boundsOf(host)]
+  #spansToClear(localReplica: Hosted, descriptor: RangeDescriptor): Bounds[] {
+    if (localReplica instanceof RangeHost) return [this.#boundsOf(localReplica)]
     const marker = findMarker(this.#context.engine, descriptor.service, descriptor.id)
-    const covering = this.#covering(FULL, [host])
+    const covering = this.#covering(FULL, [localReplica])
     return (marker?.boundaries ?? []).flatMap((each) => subtract(each, covering)).slice(0, BOUNDARIES_KEPT_MAX)
   }
 
-  #boundsOf(host: Hosted): Bounds {
-    const { start, end } = host instanceof RangeHost ? host.range.latest : (host as NewcomerHost).descriptor
+  #boundsOf(localReplica: Hosted): Bounds {
+    const { start, end } =
+      localReplica instanceof RangeHost ? localReplica.range.latest : (localReplica as NewcomerHost).descriptor
     return { start, end }
   }
 
@@ -488,8 +506,9 @@ export class Service<Command, Response, Query, Answer, Effect>
    */
   #covering(bounds: Bounds, but: readonly Hosted[] = []): Bounds[] {
     const covering: Bounds[] = []
-    for (const host of this.#initialized.values()) {
-      if (!but.includes(host)) for (const each of host.boundaries) if (overlaps(each, bounds)) covering.push(each)
+    for (const localReplica of this.#initialized.values()) {
+      if (!but.includes(localReplica))
+        for (const each of localReplica.boundaries) if (overlaps(each, bounds)) covering.push(each)
     }
     for (const arriving of this.#context.arriving()) {
       if (arriving.service === this.coprocessor.service && overlaps(arriving, bounds)) covering.push(arriving)

@@ -34,8 +34,8 @@ export interface ServiceContext {
   monotonic(): number
   send(store: string, packet: Packet): void
   /** Queues a snapshot from the local leader to replica `to`. */
-  requestSnapshot(host: RangeHost<never, never, never, never, never>, to: ReplicaId, store: string): void
-  cancelSnapshots(host: Hosted, reason: string): void
+  requestSnapshot(replica: RangeHost<never, never, never, never, never>, to: ReplicaId, store: string): void
+  cancelSnapshots(replica: Hosted, reason: string): void
   /** Returns the descriptors of the snapshots being installed on this store. */
   arriving(): Iterable<RangeDescriptor>
   /** Adds writes to the end of the next batch. */
@@ -43,11 +43,11 @@ export interface ServiceContext {
   /** Attaches a watcher to each replica when it opens. */
   watch: WatchReplicas | undefined
   /** Reports that the range may have a merge to complete. */
-  merging(host: MergingHost): void
+  merging(replica: MergingHost): void
   /** Schedules the replica in the store loop. */
-  wake(host: Hosted): void
+  wake(replica: Hosted): void
   /** Reports that a replica was created, or reopened after a snapshot install. */
-  opened(host: Hosted): void
+  opened(replica: Hosted): void
   schedule(callback: () => void): void
   /** Returns the error for all requests once the store is closing or has failed; otherwise null. */
   refusal(): BrokerError | null

@@ -84,7 +84,8 @@ const BUGS: Record<string, () => () => void> = {
       },
     })
   },
-  'a replica with a longer log is cleared for a snapshot': () => plant(RaftNode.prototype, 'wants', { value: () => true }),
+  'a replica with a longer log is cleared for a snapshot': () =>
+    plant(RaftNode.prototype, 'wants', { value: () => true }),
   'the commit index is not written': () => {
     const { write } = Disk.prototype
     return plant(Disk.prototype, 'write', {

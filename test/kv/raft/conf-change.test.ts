@@ -29,7 +29,12 @@ describe('a majority', () => {
     ['of three is two', { voters: [1, 2, 3] }, [7, 5, 3], 5],
     ['of four is three', { voters: [1, 2, 3, 4] }, [7, 5, 3, 2], 3],
     ['of five is three', { voters: [1, 2, 3, 4, 5] }, [1, 9, 8, 2, 7], 7],
-    ['of a joint configuration is the lower of both halves', { voters: [1, 2, 3], outgoing: [3, 4, 5] }, [9, 9, 1, 4, 5], 4],
+    [
+      'of a joint configuration is the lower of both halves',
+      { voters: [1, 2, 3], outgoing: [3, 4, 5] },
+      [9, 9, 1, 4, 5],
+      4,
+    ],
     ['counts no learners', { voters: [1, 2, 3], learners: [4, 5] }, [1, 1, 1, 9, 9], 1],
     ['of no voters is at index 0', {}, [], 0],
   ]

@@ -117,7 +117,9 @@ export class Invariants {
     const disk = this.#disks.get(id)!
     const last = disk.changes().at(-2) ?? 0
     if (Math.max(after.commit, disk.app.index) < last) {
-      throw new Violation(`One change at a time: n${id} persisted another change without persisting that ${last} was committed`)
+      throw new Violation(
+        `One change at a time: n${id} persisted another change without persisting that ${last} was committed`,
+      )
     }
   }
 

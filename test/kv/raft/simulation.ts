@@ -246,7 +246,8 @@ export class RaftWorld {
       if (context === undefined) continue
       this.#count('acknowledged')
       const { floor } = this.#requests.get(context)!
-      if (index <= floor && !this.#options.blind) throw new Violation(`Write ${index} is ordered before the already acknowledged index ${floor}`)
+      if (index <= floor && !this.#options.blind)
+        throw new Violation(`Write ${index} is ordered before the already acknowledged index ${floor}`)
       this.#history.end(context)
       this.#floor = Math.max(this.#floor, index)
     }

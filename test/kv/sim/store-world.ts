@@ -222,7 +222,8 @@ export class StoreWorld {
         for (const key of keys.keys()) {
           const value = text(engine.get(SERVICE, bytes(key))!)
           all.set(key, value)
-          if (memory.get(key) !== value) throw new Violation(`The observer of ${store} has a different value for ${key}`)
+          if (memory.get(key) !== value)
+            throw new Violation(`The observer of ${store} has a different value for ${key}`)
         }
         seen.set(`${digest} ${this.#records(engine, service, id)}`, store)
       }
@@ -339,7 +340,7 @@ export class StoreWorld {
     this.descriptors.restarted(store)
     const watched = new WatchedEngine(engine, {
       submitted: (batch) => this.#guard(() => this.#submitted(store, disk, batch)),
-      landed: (batch) => this.#guard(() => this.#landed(store, disk, batch)),
+      landed: (batch) => this.#guard(() => this.#onPersisted(store, disk, batch)),
       freeBytes: () => (this.full.has(store) ? 0 : Number.POSITIVE_INFINITY),
     })
     watchReadys(watched, {
@@ -365,7 +366,7 @@ export class StoreWorld {
     }
   }
 
-  #landed(store: string, disk: Disk, batch: Batch): void {
+  #onPersisted(store: string, disk: Disk, batch: Batch): void {
     if (this.#disks.get(store) !== disk) return
     disk.unsynced.push(batch)
     if (batch.sync) for (const each of disk.unsynced.splice(0)) disk.durable.apply(each)

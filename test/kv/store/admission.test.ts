@@ -55,6 +55,9 @@ test('a slow disk is logged once a minute, separately from a full disk', async (
   await world.run(2_000)
   oldestWriteMs = 0
   await world.run(2_000)
-  expect(told.slice(2)).toEqual(['Disk almost full or stalled: rejecting writes', 'Disk recovered: accepting writes again'])
+  expect(told.slice(2)).toEqual([
+    'Disk almost full or stalled: rejecting writes',
+    'Disk recovered: accepting writes again',
+  ])
   watch.stop()
 })

@@ -112,7 +112,11 @@ test('followers send no extra messages unless an early acknowledgement is reques
  * Returns which batches of stream `c` get an early acknowledgement. Each is one entry, from index 1. `applied` is the
  * last applied sequence number.
  */
-function acknowledged(entries: ([previous: number, first: number] | 'split')[], applied: number, epochVersion = 1): number[] {
+function acknowledged(
+  entries: ([previous: number, first: number] | 'split')[],
+  applied: number,
+  epochVersion = 1,
+): number[] {
   const heard: number[] = []
   const underWay = new Map()
   const proposalOf = (each: (typeof entries)[number]) => {

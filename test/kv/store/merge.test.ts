@@ -7,29 +7,32 @@ import { bytes } from '../toy.ts'
 import { converged, LEFT, RIGHT, STORES, setup } from './merge-setup.ts'
 
 describe('a merge', () => {
-  test.each([false, true])('request applies to one boundary version, so a split queued before it invalidates it, thaw=%s', (thaw) => {
-    let version = 1
-    const made: (() => unknown)[] = []
-    const latest = () => ({ id: RIGHT, epoch: { version, confVersion: 1 }, replicas: [{ store: 's1' }] })
-    const right = new Merger({
-      ...{ id: RIGHT, unsettled: () => null, group: { leads: true, established: true, peers: () => [] } },
-      range: {
-        get latest() {
-          return latest()
+  test.each([false, true])(
+    'request applies to one boundary version, so a split queued before it invalidates it, thaw=%s',
+    (thaw) => {
+      let version = 1
+      const made: (() => unknown)[] = []
+      const latest = () => ({ id: RIGHT, epoch: { version, confVersion: 1 }, replicas: [{ store: 's1' }] })
+      const right = new Merger({
+        ...{ id: RIGHT, unsettled: () => null, group: { leads: true, established: true, peers: () => [] } },
+        range: {
+          get latest() {
+            return latest()
+          },
+          get descriptor() {
+            return latest()
+          },
+          merge: NO_MERGE,
         },
-        get descriptor() {
-          return latest()
-        },
-        merge: NO_MERGE,
-      },
-      proposeMerge: (make: () => unknown) => made.push(make),
-    } as unknown as MergingHost)
-    const ask = { type: 'merge-ask', range: RIGHT, left: LEFT, version: 1, stores: ['s1'], thaw } as const
-    expect(right.asked(ask)).toBeNull()
-    expect(made[0]!()).toMatchObject({ type: thaw ? 'thaw' : 'freeze' })
-    version = 2
-    expect(made[0]!).toThrow('its boundary has changed')
-  })
+        proposeMerge: (make: () => unknown) => made.push(make),
+      } as unknown as MergingHost)
+      const ask = { type: 'merge-ask', range: RIGHT, left: LEFT, version: 1, stores: ['s1'], thaw } as const
+      expect(right.asked(ask)).toBeNull()
+      expect(made[0]!()).toMatchObject({ type: thaw ? 'thaw' : 'freeze' })
+      version = 2
+      expect(made[0]!).toThrow('its boundary has changed')
+    },
+  )
 
   test('that was cancelled sends its thaw request to all stores, because the right range may have moved', async () => {
     const world = new World({ seed: 1 })

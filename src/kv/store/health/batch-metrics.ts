@@ -19,12 +19,12 @@ export class BatchMeter {
    *
    * @param nowMs monotonic
    */
-  begun(gathered: Gathered, nowMs: number): Batch {
-    const writes = inFamilies(gathered)
+  begun(writeBatch: Gathered, nowMs: number): Batch {
+    const writes = inFamilies(writeBatch)
     this.#writes.observe(writes.length)
     this.#beganMs = nowMs
-    this.#synced = gathered.sync
-    return { writes, sync: gathered.sync }
+    this.#synced = writeBatch.sync
+    return { writes, sync: writeBatch.sync }
   }
 
   landed(nowMs: number): void {

@@ -65,15 +65,15 @@ export class Audit {
     const seen = new Set<string>()
     const suspectedBefore = this.#suspected
     this.#suspected = new Set()
-    for (const host of hosts) {
-      seen.add(host.id)
-      if (!host.group.alone) this.#checkRange(host, suspectedBefore)
+    for (const replica of hosts) {
+      seen.add(replica.id)
+      if (!replica.group.alone) this.#checkRange(replica, suspectedBefore)
     }
     for (const id of this.#compared.keys()) if (!seen.has(id)) this.#compared.delete(id)
   }
 
-  #checkRange(host: CheckedReplica, suspectedBefore: ReadonlySet<string>): void {
-    const { id, group, range, halted } = host
+  #checkRange(replica: CheckedReplica, suspectedBefore: ReadonlySet<string>): void {
+    const { id, group, range, halted } = replica
     const { send, storeId, transfer } = this.#options
     const others = range.latest.replicas.filter(({ store }) => store !== storeId)
     if (halted !== null) {
@@ -84,7 +84,7 @@ export class Audit {
       }
       return
     }
-    if (group.leads) this.#checkForLostEntries(host, suspectedBefore)
+    if (group.leads) this.#checkForLostEntries(replica, suspectedBefore)
     const { index, hash } = range.applied
     if (!group.leads || this.#compared.get(id) === index) return
     this.#compared.set(id, index)

@@ -14,14 +14,14 @@ const logged = new WeakSet<Damaged>()
  * Converts a query's exception into an error for the client, and logs corruption once per replica. A corrupt replica is
  * halted so that it is rebuilt, unless it is the only voter, which keeps serving its readable data.
  */
-export function queryFailed(host: Damaged, cause: unknown, log: Logger): BrokerError {
+export function queryFailed(replica: Damaged, cause: unknown, log: Logger): BrokerError {
   if (!isReadFailure(cause)) {
     if (cause instanceof BrokerError) return cause
     return new BrokerError('INVALID_ARGUMENT', 'The query failed', { cause })
   }
-  if (!host.group.sole) host.range.halt(`its data cannot be read: ${cause.message}`)
-  if (logged.has(host)) return cause
-  logged.add(host)
-  log.error({ range: host.id, err: cause }, `Cannot read stored data of range "${host.id}": ${cause.message}`)
+  if (!replica.group.sole) replica.range.halt(`its data cannot be read: ${cause.message}`)
+  if (logged.has(replica)) return cause
+  logged.add(replica)
+  log.error({ range: replica.id, err: cause }, `Cannot read stored data of range "${replica.id}": ${cause.message}`)
   return cause
 }

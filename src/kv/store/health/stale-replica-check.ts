@@ -27,14 +27,14 @@ export class Doubt {
   ask(replicas: Iterable<Hosted>): boolean {
     let any = false
     this.#rounds++
-    for (const host of replicas) {
-      const { group } = host
+    for (const replica of replicas) {
+      const { group } = replica
       if (group.alone) continue
       any = true
-      if (group.leads && group.quiescent) this.#sendDescriptor(host.descriptor)
+      if (group.leads && group.quiescent) this.#sendDescriptor(replica.descriptor)
       const silent = !group.leads && !group.heard
       group.heard = false
-      if (silent) this.#queryPeers(host, host.descriptor.replicas)
+      if (silent) this.#queryPeers(replica, replica.descriptor.replicas)
     }
     return any
   }

@@ -45,7 +45,7 @@ type Answer = (error: Error | null) => void
  *        '--> [merge-end]
  */
 export class Merger {
-  readonly #host: MergingHost
+  readonly #replica: MergingHost
   /** When this leader first saw the attempt; monotonic ms. */
   #sinceMs: number | null = null
   /** Whether a merge entry is in flight. The next step waits for its result. */
@@ -54,18 +54,18 @@ export class Merger {
   #waiting: Answer | null = null
   #reason = ''
 
-  constructor(host: MergingHost) {
-    this.#host = host
+  constructor(replica: MergingHost) {
+    this.#replica = replica
   }
 
   /** Whether this replica leads the left range of an unfinished merge. */
   get busy(): boolean {
-    return this.#host.group.leads && this.#host.range.merge.taking !== null
+    return this.#replica.group.leads && this.#replica.range.merge.taking !== null
   }
 
   /** Returns an error if a merge currently forbids changing the replica set, and otherwise null. */
   bound(): BrokerError | null {
-    const { id, range } = this.#host
+    const { id, range } = this.#replica
     const { taking, frozen } = range.merge
     if (!this.#proposing && frozen === null && (taking === null || taking.cancelled)) return null
     return new BrokerError('CONFLICT', `Cannot change the replicas of range "${id}": a merge is in progress`)
@@ -78,7 +78,7 @@ export class Merger {
   begin(right: RangeDescriptor, done: Answer): void {
     this.#propose(
       () => {
-        const left = this.#host.range.latest
+        const left = this.#replica.range.latest
         const objection = this.#beginObjection(left, right)
         if (objection !== null) throw refusal(left.id, right.id, objection)
         const { version } = right.epoch
@@ -95,8 +95,8 @@ export class Merger {
 
   /** Advances the merge on the left leader. Returns the request to send to the right range's leader, if any. */
   tick(nowMs: number, right: MergingHost | undefined): MergeAsk | null {
-    const { taking } = this.#host.range.merge
-    if (taking === null || this.#proposing || !this.#host.group.established) return null
+    const { taking } = this.#replica.range.merge
+    if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
     // The published descriptor is committed, so a higher version proves that the right range has thawed.
@@ -104,7 +104,7 @@ export class Merger {
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
       this.#decide('merge-cancel', `timed out waiting for the replicas of range "${taking.right}"`)
-    } else return { type: 'merge-ask', range: taking.right, left: this.#host.id, version, stores, thaw: cancelled }
+    } else return { type: 'merge-ask', range: taking.right, left: this.#replica.id, version, stores, thaw: cancelled }
     return null
   }
 
@@ -113,7 +113,7 @@ export class Merger {
    * yet.
    */
   asked({ left, version, stores, thaw }: MergeAsk): MergeAnswer | null {
-    const { range, group } = this.#host
+    const { range, group } = this.#replica
     if (!group.leads || !group.established || this.#proposing) return null
     const { latest, merge } = range
     const answer = { range: left, right: latest.id, version }
@@ -136,9 +136,9 @@ export class Merger {
     if (merge.taking !== null) return refused(`it is already merging with range "${merge.taking.right}"`)
     if (storesOf(latest).join('\0') !== [...stores].sort().join('\0'))
       return refused('its replicas are on different stores')
-    if (this.#host.unsettled() !== null || !this.#allFollow()) return null
+    if (this.#replica.unsettled() !== null || !this.#allFollow()) return null
     this.#propose(() => {
-      const objection = this.#host.unsettled()
+      const objection = this.#replica.unsettled()
       if (objection !== null) throw refusal(left, latest.id, objection)
       return this.#ifVersionUnchanged(version, left, {
         type: 'freeze',
@@ -150,7 +150,7 @@ export class Merger {
   }
 
   answered({ right, version, state, descriptor, index, term, reason }: MergeAnswer): void {
-    const { range, group } = this.#host
+    const { range, group } = this.#replica
     const { taking } = range.merge
     if (taking === null || this.#proposing || !group.established) return
     if (taking.right !== right || taking.version !== version) return
@@ -166,11 +166,11 @@ export class Merger {
 
   /** Called when the merge state changes. Completes the caller's request if the merge was committed or cancelled. */
   decided(): void {
-    const { taking } = this.#host.range.merge
+    const { taking } = this.#replica.range.merge
     if (taking !== null && !taking.cancelled) return
     const waiting = this.#waiting
     this.#waiting = null
-    waiting?.(taking === null ? null : refusal(this.#host.id, taking.right, this.#reason))
+    waiting?.(taking === null ? null : refusal(this.#replica.id, taking.right, this.#reason))
   }
 
   /** Fails the caller's request because this replica no longer leads. The next leader finishes the merge. */
@@ -182,14 +182,14 @@ export class Merger {
   }
 
   #decide(type: 'merge-cancel' | 'merge-end', reason: string): void {
-    const { right, version } = this.#host.range.merge.taking!
+    const { right, version } = this.#replica.range.merge.taking!
     this.#reason = reason
     this.#propose(() => ({ type, right, version }))
   }
 
   #propose(make: () => MergeProposal, answer: Answer = () => {}): void {
     this.#proposing = true
-    this.#host.proposeMerge(make, (error) => {
+    this.#replica.proposeMerge(make, (error) => {
       this.#proposing = false
       answer(error)
     })
@@ -200,18 +200,18 @@ export class Merger {
    * it.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
-    const { id, epoch } = this.#host.range.latest
+    const { id, epoch } = this.#replica.range.latest
     if (epoch.version !== version) throw refusal(left, id, 'its boundary has changed')
     return step
   }
 
   #beginObjection(left: RangeDescriptor, right: RangeDescriptor): string | null {
-    const { frozen, taking } = this.#host.range.merge
+    const { frozen, taking } = this.#replica.range.merge
     if (frozen !== null) return `it is already being merged into range "${frozen.left}"`
     if (taking !== null) return `its merge with range "${taking.right}" is still in progress`
     if (left.service !== right.service || !meet(left, right)) return 'the ranges are not adjacent'
     if (!sameStores(left, right)) return 'their replicas are not on the same stores'
-    return this.#host.unsettled()
+    return this.#replica.unsettled()
   }
 
   /**
@@ -219,11 +219,11 @@ export class Merger {
    * quorum.
    */
   #onAllDisks(index: number): boolean {
-    return this.#host.landedIndex >= index && this.#host.group.peers().every(({ match }) => match >= index)
+    return this.#replica.landedIndex >= index && this.#replica.group.peers().every(({ match }) => match >= index)
   }
 
   #allFollow(): boolean {
-    return this.#host.group.peers().every(({ active, state, lost }) => active && state === 'replicate' && !lost)
+    return this.#replica.group.peers().every(({ active, state, lost }) => active && state === 'replicate' && !lost)
   }
 }
 
@@ -237,14 +237,14 @@ function refusal(left: string, right: string, reason: string): BrokerError {
  */
 export function rightOf<Command, Response, Query, Answer, Effect>(
   { data, index }: Entry,
-  host: RangeHost<Command, Response, Query, Answer, Effect>,
+  replica: RangeHost<Command, Response, Query, Answer, Effect>,
   service: Service<Command, Response, Query, Answer, Effect>,
 ): FrozenRange | 'waits' | null {
   const merge = decodeEntry(data, (payload) => service.coprocessor.decode(payload))
-  if (merge.type !== 'merge-commit' || !host.range.takes(merge)) return null
-  const right = service.rightOf(host, merge)
+  if (merge.type !== 'merge-commit' || !replica.range.takes(merge)) return null
+  const right = service.rightOf(replica, merge)
   if (right === null) {
-    host.range.halt(`entry ${index} merges range "${merge.right.id}", which has no replica on this node`)
+    replica.range.halt(`entry ${index} merges range "${merge.right.id}", which has no replica on this node`)
   }
   return right
 }

@@ -167,11 +167,11 @@ export class Snapshots {
   }
 
   /** Sends the chunks that are ready, and adds received data to the next batch. */
-  pump(gathered: Gathered): void {
+  pump(writeBatch: Gathered): void {
     const nowMs = this.#options.now()
-    for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, gathered)
+    for (const { from, offer } of this.#offers.splice(0)) this.#offered(from, offer, writeBatch)
     if (nowMs >= this.#restUntilMs) this.#sendAll(nowMs)
-    for (const [name, incoming] of this.#incoming) this.#write(name, incoming, nowMs, gathered)
+    for (const [name, incoming] of this.#incoming) this.#write(name, incoming, nowMs, writeBatch)
   }
 
   /**
@@ -226,7 +226,7 @@ export class Snapshots {
     this.#options.wake(host)
   }
 
-  #offered(from: string, offer: SnapshotOffer, gathered: Gathered): void {
+  #offered(from: string, offer: SnapshotOffer, writeBatch: Gathered): void {
     const { service } = offer.descriptor
     const { stream } = offer
     const name = `${from} ${stream}`
@@ -239,17 +239,17 @@ export class Snapshots {
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
     // Add the first writes now, so that they directly follow the closed replica's last writes in the same batch.
-    this.#write(name, this.#incoming.get(name)!, this.#options.now(), gathered)
+    this.#write(name, this.#incoming.get(name)!, this.#options.now(), writeBatch)
   }
 
-  #write(name: string, { from, offer, admission }: Incoming, nowMs: number, gathered: Gathered): void {
+  #write(name: string, { from, offer, admission }: Incoming, nowMs: number, writeBatch: Gathered): void {
     const { receiver } = admission
     const batch = receiver.next(nowMs)
     if (batch !== null) {
-      for (const write of batch.writes) gathered.last.push(write)
-      if (batch.sync) gathered.sync = true
-      gathered.urgent = true
-      gathered.landings.push(() => {
+      for (const write of batch.writes) writeBatch.last.push(write)
+      if (batch.sync) writeBatch.sync = true
+      writeBatch.urgent = true
+      writeBatch.landings.push(() => {
         receiver.landed(this.#options.now())
         this.#options.wake(null)
       })

@@ -6,17 +6,17 @@ import type { RangeHost } from './replica.ts'
 /** Notifies the service's observer and the replica's watcher of an applied entry whose writes are readable. */
 export function tellObserver<Command, Response, Query, Answer, Effect>(
   outcome: Outcome<Response, Effect>,
-  host: RangeHost<Command, Response, Query, Answer, Effect>,
+  replica: RangeHost<Command, Response, Query, Answer, Effect>,
   service: Service<Command, Response, Query, Answer, Effect>,
 ): void {
   const { index, nowMs, descriptor, writes, effects, child, merged } = outcome
   if (writes.length > 0 || effects.length > 0) {
-    const reader = host.range.readerAs(descriptor)
-    service.observer.applied(descriptor, { index, nowMs, writes, effects, leader: host.group.leads, reader })
+    const reader = replica.range.readerAs(descriptor)
+    service.observer.applied(descriptor, { index, nowMs, writes, effects, leader: replica.group.leads, reader })
   }
-  if (child !== null) openChild(child, descriptor, host.group.leads, service)
-  if (merged !== null) notifyMerged(merged, descriptor, host.range.reader, service)
-  const { watcher } = host.group
+  if (child !== null) openChild(child, descriptor, replica.group.leads, service)
+  if (merged !== null) notifyMerged(merged, descriptor, replica.range.reader, service)
+  const { watcher } = replica.group
   if (watcher === null) return
   if (child !== null) watcher.split?.(child.descriptor)
   if (merged !== null) watcher.merged?.(merged)

@@ -28,15 +28,15 @@ export class Landings {
   }
 
   /** Records that the next batch contains log entries or hard state, and so must be synced. */
-  write(gathered: Gathered, persisted: Persisted, promises: readonly Message[], applied: number): void {
-    gathered.sync = true
+  write(writeBatch: Gathered, persisted: Persisted, promises: readonly Message[], applied: number): void {
+    writeBatch.sync = true
     this.#lastWrite = { persisted, promises: [...promises], applied }
-    this.#register(gathered, this.#lastWrite)
+    this.#register(writeBatch, this.#lastWrite)
   }
 
   /** Records that the next batch contains only the writes of entries up to `applied`, which need no sync. */
-  effects(gathered: Gathered, applied: number): void {
-    this.#register(gathered, { persisted: null, promises: [], applied })
+  effects(writeBatch: Gathered, applied: number): void {
+    this.#register(writeBatch, { persisted: null, promises: [], applied })
   }
 
   /** Sends messages after the latest pending log write completes, or immediately if there is none. */
@@ -50,8 +50,8 @@ export class Landings {
     this.#closed = true
   }
 
-  #register(gathered: Gathered, pending: PendingPersist): void {
-    gathered.landings.push(() => {
+  #register(writeBatch: Gathered, pending: PendingPersist): void {
+    writeBatch.landings.push(() => {
       if (this.#lastWrite === pending) this.#lastWrite = null
       if (this.#closed) return
       this.#onPersisted(pending.persisted, pending.applied)

@@ -20,7 +20,7 @@ export interface Hosted {
   /** Time of the last applied entry; 0 if there is none. */
   readonly appliedMs: number
   /** Processes Raft's output and adds its writes to the batch. If `proposes` is set, proposes queued commands first. */
-  advance(nowMs: number, gathered: Gathered, proposes: boolean): void
+  advance(nowMs: number, writeBatch: Gathered, proposes: boolean): void
   /** Fails all queued and in-flight requests with this error. */
   abort(error: BrokerError): void
 }

@@ -179,19 +179,19 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     return false
   }
 
-  advance(nowMs: number, gathered: Gathered, proposes: boolean): void {
+  advance(nowMs: number, writeBatch: Gathered, proposes: boolean): void {
     if (this.#closed !== null) return
     if (this.group.leads && proposes) {
       const due = this.#scheduled.take(nowMs, this.#limits.dueMax)
       if (due !== null) this.#proposals.pushOwn(due, this.#scheduled.answered, nowMs)
       while (this.#mayPropose && this.#propose(nowMs)) {}
     }
-    this.#drainReady(nowMs, gathered, !proposes)
-    if (this.group.elect()) this.#drainReady(nowMs, gathered, false)
-    this.#completeReadyEntries(gathered)
+    this.#drainReady(nowMs, writeBatch, !proposes)
+    if (this.group.elect()) this.#drainReady(nowMs, writeBatch, false)
+    this.#completeReadyEntries(writeBatch)
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
     // Never compact a frozen range's log: the merge relies on every replica keeping it.
-    if (this.range.merge.frozen === null) gathered.raft.push(...this.group.compact(this.landedIndex, this.#limits))
+    if (this.range.merge.frozen === null) writeBatch.raft.push(...this.group.compact(this.landedIndex, this.#limits))
     if (this.awaitedBy !== null) this.#service.wake(this.awaitedBy)
   }
 
@@ -295,48 +295,48 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     else if (asked.type === 'refused') this.#proposals.fail(proposal, new BrokerError(asked.code, asked.message))
   }
 
-  #drainReady(nowMs: number, gathered: Gathered, deferCommitBroadcast: boolean): void {
+  #drainReady(nowMs: number, writeBatch: Gathered, deferCommitBroadcast: boolean): void {
     for (;;) {
-      const ready = this.group.take(gathered.raft, deferCommitBroadcast)
-      this.#handleReady(ready, nowMs, gathered)
+      const ready = this.group.take(writeBatch.raft, deferCommitBroadcast)
+      this.#handleReady(ready, nowMs, writeBatch)
       if (!ready.more) break
     }
   }
 
-  #handleReady(ready: Ready, nowMs: number, gathered: Gathered): void {
+  #handleReady(ready: Ready, nowMs: number, writeBatch: Gathered): void {
     const before = this.range.applied.index
     if (ready.leadership !== null) this.#onLeaderChange(nowMs)
     if (ready.entries.length > 0) {
-      this.#applyAhead(ready.entries, gathered)
-      this.group.write(gathered.raft, this.range.applied.index)
+      this.#applyAhead(ready.entries, writeBatch)
+      this.group.write(writeBatch.raft, this.range.applied.index)
     }
-    while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, gathered)) this.#backlog.shift()
+    while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, writeBatch)) this.#backlog.shift()
     let configs = 0
     for (const entry of ready.committed) {
       const config = entry.type === 'config' ? ready.configs[configs++]!.config : null
-      const waits = this.#backlog.length > 0 || !this.#tryApplyCommitted({ entry, config }, gathered)
+      const waits = this.#backlog.length > 0 || !this.#tryApplyCommitted({ entry, config }, writeBatch)
       if (waits) this.#backlog.push({ entry, config })
     }
-    if (ready.received > 0) tellReceived(this, this.#inFlight, ready.received, gathered.shows)
+    if (ready.received > 0) tellReceived(this, this.#inFlight, ready.received, writeBatch.shows)
     for (const message of ready.messages) this.#service.send(this, message)
     const { persisted, afterPersist } = ready
     const applied = this.range.applied.index
-    if (persisted !== null) return this.#pendingPersists.write(gathered, persisted, afterPersist, applied)
+    if (persisted !== null) return this.#pendingPersists.write(writeBatch, persisted, afterPersist, applied)
     this.#pendingPersists.promise(afterPersist)
-    if (applied > before) this.#pendingPersists.effects(gathered, applied)
+    if (applied > before) this.#pendingPersists.effects(writeBatch, applied)
   }
 
   /**
    * Applies a committed entry. Returns false if it is a merge commit and the local right replica has not caught up yet.
    */
-  #tryApplyCommitted({ entry, config }: Committed, gathered: Gathered): boolean {
+  #tryApplyCommitted({ entry, config }: Committed, writeBatch: Gathered): boolean {
     // Ignore entries after this replica's removal. In particular, a later split must not create a child here.
     if (this.#removed) return true
     const right = entry.type === 'command' && isMergeCommit(entry.data) ? rightOf(entry, this, this.#service) : null
     if (right === 'waits') return false
     this.group.committed(entry)
-    if (config !== null) this.#configured(entry, config, gathered)
-    else this.#committed(entry, gathered, right)
+    if (config !== null) this.#configured(entry, config, writeBatch)
+    else this.#committed(entry, writeBatch, right)
     return true
   }
 
@@ -370,7 +370,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
    * Applies a single voter's entries before they commit. Persisting them commits them, so their results can go in the
    * same batch. That saves a write and leaves nothing to replay after a crash.
    */
-  #applyAhead(entries: readonly LogEntry[], gathered: Gathered): void {
+  #applyAhead(entries: readonly LogEntry[], writeBatch: Gathered): void {
     const { group, range } = this
     if (!group.sole || !group.leads) return
     for (const entry of entries) {
@@ -380,11 +380,11 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       if (!range.mayGoAhead) return
       const outcome = this.#apply(entry, true)
       if (range.applied.index < entry.index) return
-      this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, gathered)
+      this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, writeBatch)
     }
   }
 
-  #committed(entry: LogEntry, gathered: Gathered, right: FrozenRange | null): void {
+  #committed(entry: LogEntry, writeBatch: Gathered, right: FrozenRange | null): void {
     const proposal = this.#claim(entry)
     const ahead = this.#uncompleted.find((each) => each.outcome.index === entry.index)
     if (ahead !== undefined) {
@@ -402,10 +402,10 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
     if (halted && proposal === null) return
     const keeps = { committed: true, waits: outcome.child !== null || outcome.merged !== null, proposal }
     if (halted) this.#uncompleted.push({ outcome, ...keeps })
-    else this.#addToBatch(outcome, keeps, gathered)
+    else this.#addToBatch(outcome, keeps, writeBatch)
   }
 
-  #configured(entry: LogEntry, config: Ready['configs'][number]['config'], gathered: Gathered): void {
+  #configured(entry: LogEntry, config: Ready['configs'][number]['config'], writeBatch: Gathered): void {
     const { group, range } = this
     group.learnPlaces(decodePlaces(entry.data))
     group.configured(config)
@@ -418,7 +418,7 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
       key: configKey(service, id),
       value: encodeConfig(config, group.nextReplica),
     })
-    this.#addToBatch(outcome, { committed: true, waits: false, proposal: null }, gathered)
+    this.#addToBatch(outcome, { committed: true, waits: false, proposal: null }, writeBatch)
     this.#changes.committed(entry)
     if (!replicas.some(({ replica }) => replica === group.replica)) this.#removed = true
   }
@@ -453,33 +453,33 @@ export class RangeHost<Command, Response, Query, Answer, Effect> implements Host
   #addToBatch(
     outcome: Outcome<Response, Effect>,
     how: Omit<Applied<Command, Response, Effect>, 'outcome'>,
-    gathered: Gathered,
+    writeBatch: Gathered,
   ): void {
-    for (const write of outcome.writes) gathered.data.push(write)
-    for (const write of outcome.metaWrites) gathered.meta.push(write)
+    for (const write of outcome.writes) writeBatch.data.push(write)
+    for (const write of outcome.metaWrites) writeBatch.meta.push(write)
     // Write promptly: clients see the old descriptor until the batch completes.
-    if (how.waits || outcome.descriptor !== this.range.descriptor) gathered.urgent = true
-    if (outcome.child !== null) gathered.raft.push(...this.#service.beginChild(outcome.child))
+    if (how.waits || outcome.descriptor !== this.range.descriptor) writeBatch.urgent = true
+    if (outcome.child !== null) writeBatch.raft.push(...this.#service.beginChild(outcome.child))
     if (outcome.merged !== null) this.#service.absorb(outcome.merged.id, this.range.latest)
     if (outcome.merge !== null) this.group.keepAwake(takesPart(outcome.merge))
     this.#uncompleted.push({ outcome, ...how })
     this.expected.check()
   }
 
-  #completeReadyEntries(gathered: Gathered): void {
+  #completeReadyEntries(writeBatch: Gathered): void {
     let count = 0
     for (const { committed, waits, outcome } of this.#uncompleted) {
       if (!committed || (waits && outcome.index > this.landedIndex)) break
       count++
     }
     if (this.#removed && count === this.#uncompleted.length) {
-      gathered.shows.push({ observe: NO_ANSWER, answer: () => this.#service.remove(this) })
+      writeBatch.shows.push({ observe: NO_ANSWER, answer: () => this.#service.remove(this) })
     }
     if (count === 0) return
     for (const applied of this.#uncompleted.splice(0, count)) {
       const { outcome, proposal } = applied
       const answer = proposal === null ? NO_ANSWER : () => this.#proposals.answer(proposal, outcome)
-      gathered.shows.push({ observe: () => this.#observe(outcome), answer })
+      writeBatch.shows.push({ observe: () => this.#observe(outcome), answer })
     }
   }
 

@@ -9,7 +9,7 @@ export interface GroupTimeOptions extends AuditOptions {
   replicas(): Iterable<Hosted>
   /** Returns the initialized replicas. */
   hosts(): Parameters<Audit['round']>[0]
-  wake(host: Hosted): void
+  wake(replica: Hosted): void
   /** Sends the queued packets. */
   flush(): void
 }
@@ -47,11 +47,11 @@ export class GroupTime {
 
   #tick(): void {
     this.#stopTicks = null
-    for (const host of this.#options.replicas()) {
-      if (host.group.alone || host.group.quiescent) continue
-      host.group.step({ type: 'tick' })
-      this.#announceReplicatedIndex(host)
-      this.#options.wake(host)
+    for (const replica of this.#options.replicas()) {
+      if (replica.group.alone || replica.group.quiescent) continue
+      replica.group.step({ type: 'tick' })
+      this.#announceReplicatedIndex(replica)
+      this.#options.wake(replica)
     }
   }
 

@@ -12,7 +12,7 @@ export interface NewcomerOptions {
   group: Group
   emptiedFor: { index: number; term: number } | null
   send(message: Message): void
-  wake(host: Hosted): void
+  wake(handle: Hosted): void
 }
 
 /**
@@ -45,19 +45,20 @@ export class NewcomerHost implements Hosted {
     this.group = options.group
   }
 
-  advance(_nowMs: number, gathered: Gathered): void {
+  advance(_nowMs: number, writeBatch: Gathered): void {
     if (this.#closed) return
-    const { persisted, messages, afterPersist } = this.group.take(gathered.raft)
+    const { persisted, messages, afterPersist } = this.group.take(writeBatch.raft)
     for (const message of messages) this.#options.send(message)
     if (persisted === null && (afterPersist.length === 0 || this.#pendingPersists === 0)) {
       for (const message of afterPersist) this.#options.send(message)
       return
     }
-    if (!this.#known) gathered.last.push(newcomerRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
+    if (!this.#known)
+      writeBatch.last.push(newcomerRecord(this.descriptor, this.group.replica, this.#options.emptiedFor))
     this.#known = true
-    gathered.sync = true
+    writeBatch.sync = true
     this.#pendingPersists++
-    gathered.landings.push(() => this.#onPersisted(persisted, afterPersist))
+    writeBatch.landings.push(() => this.#onPersisted(persisted, afterPersist))
   }
 
   abort(): void {

@@ -22,13 +22,13 @@ export interface CorrespondenceOptions {
   send(store: string, packets: readonly Packet[]): void
   replica(range: string): Hosted | undefined
   informed(range: string): InitializedReplica | undefined
-  wake(host: Hosted): void
+  wake(localReplica: Hosted): void
   /**
    * Handles a descriptor that may place a replica here. Returns that replica's id if it was destroyed, and otherwise 0.
    */
   meet(descriptor: RangeDescriptor): ReplicaId | 0
   /** Destroys a replica that was removed from its group. */
-  remove(host: Hosted): void
+  remove(localReplica: Hosted): void
   /** Returns the range that `range` was merged into, if this store knows of one. */
   absorption(range: string): Absorption | null
   /** Handles another store's report that `range` was merged into another range. */
@@ -68,11 +68,11 @@ export class Correspondence {
    * first and campaigns immediately. Dropping its request would leave the child without a leader for an election
    * timeout.
    */
-  opened(host: Hosted): void {
-    this.#options.wake(host)
-    const early = this.#bufferedVotes.get(host.id)
-    this.#bufferedVotes.delete(host.id)
-    if (early !== undefined) this.#onRaftMessage(early.from, host.id, early.message)
+  opened(localReplica: Hosted): void {
+    this.#options.wake(localReplica)
+    const early = this.#bufferedVotes.get(localReplica.id)
+    this.#bufferedVotes.delete(localReplica.id)
+    if (early !== undefined) this.#onRaftMessage(early.from, localReplica.id, early.message)
   }
 
   flush(): void {
@@ -90,8 +90,8 @@ export class Correspondence {
       case 'introduction':
         return this.#onDescriptor(from, packet.descriptor)
       case 'gone': {
-        const host = this.#options.replica(packet.range)
-        if (host?.group.replica === packet.replica) this.#options.remove(host)
+        const localReplica = this.#options.replica(packet.range)
+        if (localReplica?.group.replica === packet.replica) this.#options.remove(localReplica)
         return
       }
       case 'merged':
@@ -113,20 +113,20 @@ export class Correspondence {
   }
 
   #onRaftMessage(from: string, range: string, message: Message): void {
-    const host = this.#options.replica(range)
-    const arrives = host === undefined ? this.#options.snapshots.termOf(range) : null
+    const localReplica = this.#options.replica(range)
+    const arrives = localReplica === undefined ? this.#options.snapshots.termOf(range) : null
     if (arrives !== null) return this.#onMessageDuringInstall(from, range, message, arrives)
-    const absorption = host === undefined ? this.#options.absorption(range) : null
+    const absorption = localReplica === undefined ? this.#options.absorption(range) : null
     if (absorption !== null) return this.send(from, { type: 'merged', range, ...absorption })
-    if (host === undefined && message.type === 'vote-request') this.#bufferVote(from, range, message)
-    if (host === undefined || host.group.replica < message.to) {
+    if (localReplica === undefined && message.type === 'vote-request') this.#bufferVote(from, range, message)
+    if (localReplica === undefined || localReplica.group.replica < message.to) {
       const type = this.#options.erased(range) >= message.to ? 'damaged' : 'stranger'
       return this.send(from, { type, range, replica: message.to })
     }
-    if (host.group.isGone(message.from)) return this.send(from, { type: 'gone', range, replica: message.from })
-    host.group.heardFrom(message.from, from)
-    host.group.step({ type: 'message', message })
-    this.#options.wake(host)
+    if (localReplica.group.isGone(message.from)) return this.send(from, { type: 'gone', range, replica: message.from })
+    localReplica.group.heardFrom(message.from, from)
+    localReplica.group.step({ type: 'message', message })
+    this.#options.wake(localReplica)
   }
 
   #bufferVote(from: string, range: string, message: Message): void {
@@ -140,9 +140,9 @@ export class Correspondence {
    * Replaces a damaged replica. A halted leader does not, because the whole group may be halted for the same reason.
    */
   #replace(from: string, range: string, replica: ReplicaId): void {
-    const host = this.#options.informed(range)
-    if (host === undefined || !host.group.leads || host.halted !== null) return
-    const member = host.range.latest.replicas.some((each) => each.replica === replica && each.store === from)
+    const localReplica = this.#options.informed(range)
+    if (localReplica === undefined || !localReplica.group.leads || localReplica.halted !== null) return
+    const member = localReplica.range.latest.replicas.some((each) => each.replica === replica && each.store === from)
     if (member) this.#options.replace(range, from)
   }
 
@@ -169,11 +169,11 @@ export class Correspondence {
   }
 
   #onDescriptorRequest(from: string, range: string, replica: ReplicaId): void {
-    const host = this.#options.informed(range)
-    const absorption = host === undefined ? this.#options.absorption(range) : null
+    const localReplica = this.#options.informed(range)
+    const absorption = localReplica === undefined ? this.#options.absorption(range) : null
     if (absorption !== null) this.send(from, { type: 'merged', range, ...absorption })
-    if (host === undefined) return
-    if (host.group.isGone(replica)) this.send(from, { type: 'gone', range, replica })
-    else this.send(from, { type: 'introduction', descriptor: host.range.latest })
+    if (localReplica === undefined) return
+    if (localReplica.group.isGone(replica)) this.send(from, { type: 'gone', range, replica })
+    else this.send(from, { type: 'introduction', descriptor: localReplica.range.latest })
   }
 }
