@@ -29,7 +29,7 @@ frozen<TopicNames>(
   },
 )
 
-/** A message and packets, and what is read of them. */
+/** A message record and a packets record, as the reader decodes them. */
 const read = [
   ...['topic', { found: 'message', qos: 1, retain: true, force: true, expirySeconds: 300, properties: '0101' }, 'hi'],
   ...[{ found: 'packets', version: 5, count: 3 }, 'packets'],
@@ -95,7 +95,7 @@ frozen<ClientMessage>(
   messages,
 )
 
-test('nodes of other builds come to the same owners, sums and answers', () => {
+test('owners, digests and response codes are the same as in other releases', () => {
   const nodes = new Rendezvous(['h1', 'h2', 'h3'])
   expect(['a', 'b', 'c', 'd', 'e'].map((key) => nodes.ownerOf(key))).toEqual(['h3', 'h2', 'h2', 'h1', 'h3'])
   expect([hashClaim(claim.key, claim.time), digestOf(message)]).toEqual([495629164, 1387561819])

@@ -39,15 +39,16 @@ export class Reports {
   refused(version: ProtocolVersion, clientId: string, effect: Extract<Effect, { type: 'close' }>): void {
     const { tenant, session, front } = this.#connection
     const { reasonCode, initiator } = effect
-    const word = initiator === 'broker' ? brokerReason(refusedWord(reasonCode)) : 'connection-lost'
-    if (word === 'bad-credentials' || word === 'not-authorized') front.traffic.authFailed(this.#claimedTenant())
+    const eventReason = initiator === 'broker' ? brokerReason(refusedWord(reasonCode)) : 'connection-lost'
+    if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
+      front.traffic.authFailed(this.#claimedTenant())
     if (!front.events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && initiator === 'network'
     front.events.report('client.refused', tenant, clientId, reasonCode, {
       ...this.#endpoint(version),
       ...this.#login(),
-      reason: aborted ? 'auth-aborted' : word,
+      reason: aborted ? 'auth-aborted' : eventReason,
       initiator,
       message: withReasonName(effect.reason, reasonCode),
     })

@@ -27,7 +27,7 @@ import { clearUnixPath } from './unix-path.ts'
 const TCP_KEEPALIVE_SECONDS = 60
 const ERROR_LOG_MS = 10_000
 const nothing = () => {}
-const atOnce = (accept: () => void) => accept()
+const immediately = (accept: () => void) => accept()
 
 /** One message per kind, so that the log's rate limit for one kind does not hide the others. */
 const FAILURE_MESSAGES: Record<HandshakeFailure, string> = {
@@ -161,7 +161,7 @@ export class OpenListener implements Listener {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
         if (this.#context.bareHandles !== false) {
-          const { pace = atOnce } = this.#context
+          const { pace = immediately } = this.#context
           hookAccept(server, {
             pace,
             admit: (handle) => this.#admit(handle),

@@ -64,7 +64,7 @@ export class Silence {
     for (const group of groups) front.table.rest(group, this.#connection, true)
     const unfinished = outbound!.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
-      const text = 'Ordered shared subscriber is not acknowledging: redelivering to other members'
+      const text = 'Ordered group member is not acknowledging: sending its messages to other members until it does'
       front.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true

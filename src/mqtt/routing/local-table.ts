@@ -26,7 +26,7 @@ export interface MessageWatch {
   readonly messages: boolean
 }
 
-const NOBODY: MessageWatch = { messages: false }
+const NO_LISTENER: MessageWatch = { messages: false }
 
 export interface LocalTableOptions {
   /** Default: no listener. */
@@ -93,7 +93,7 @@ export class LocalTable {
     dist: Dist,
     node: string,
     firstIncarnation: number,
-    { events = NOBODY, quotas = NO_QUOTAS }: LocalTableOptions = {},
+    { events = NO_LISTENER, quotas = NO_QUOTAS }: LocalTableOptions = {},
   ) {
     this.watch = events
     this.quotas = quotas

@@ -22,7 +22,7 @@ const LINK = {
   backoffMsMax: 200,
 }
 
-/** A connection that gives its session up some time after it was told. */
+/** A connection that detaches its session some time after a takeover. */
 class FakeConnection {
   readonly node: FakeNode
   readonly key: string
@@ -104,7 +104,7 @@ function figure(node: FakeNode, name: string): number {
   return found
 }
 
-test('a CONNECT on any node closes the one before, over real links', async () => {
+test('a CONNECT on any node closes the previous connection, over real links', async () => {
   const { world, nodes } = cluster()
   const connections: FakeConnection[] = []
   for (const node of [...nodes, ...nodes]) {
@@ -121,7 +121,7 @@ test('a CONNECT on any node closes the one before, over real links', async () =>
   expect(nodes.map((node) => figure(node, 'owned'))).toEqual([0, 0, 0])
 })
 
-test('one that leaves before it is answered is told so, and holds nobody up', async () => {
+test('the claim of a client that leaves before it is granted resolves with false and blocks no other', async () => {
   const { world, wires, nodes } = cluster()
   wires.partition(['n1'], ['n2', 'n3'])
   const waiting = Array.from({ length: 9 }, (_, i) => new FakeConnection(nodes[0]!, `c${i}`))
@@ -134,8 +134,8 @@ test('one that leaves before it is answered is told so, and holds nobody up', as
   expect(figure(nodes[0]!, 'held')).toBe(9 - asking.length)
 })
 
-describe('a node whose links are broken, while gossip holds it for alive,', () => {
-  /** Client ids of every owner, connected to every node. */
+describe('a node whose links are broken while gossip still reports it alive', () => {
+  /** Connects client ids of every owner to every node. */
   async function connected() {
     const it = cluster()
     const before = Array.from({ length: 30 }, (_, i) => new FakeConnection(it.nodes[i % 3]!, `c${i}`))
@@ -148,14 +148,14 @@ describe('a node whose links are broken, while gossip holds it for alive,', () =
   }
   const statesOf = (connections: FakeConnection[]) => [...new Set(connections.map(({ state }) => state))]
 
-  test('holds no CONNECT up for a second, and the others take over from each other without it', async () => {
+  test('delays no CONNECT by a second, and takeovers between other nodes still work', async () => {
     const { world, before, again } = await connected()
     await world.run(900)
     expect(statesOf(again)).toEqual(['open'])
     expect(statesOf(before.filter(({ node }) => node.name !== 'n3'))).toEqual(['closed'])
   })
 
-  test('has its share again when they open, and its older connections are closed', async () => {
+  test('owns its client ids again when the links reopen, and its older connections are closed', async () => {
     const { world, wires, nodes, before, again } = await connected()
     await world.run(2_000)
     wires.heal()
@@ -165,7 +165,7 @@ describe('a node whose links are broken, while gossip holds it for alive,', () =
   })
 })
 
-test('a link that opens again at once changes no members', () => {
+test('a link that reopens immediately does not change the members', () => {
   const reach = new Reach()
   reach.setMembers(['a', 'b'])
   expect(reach.changed(0)).toEqual(['a', 'b'])
@@ -175,7 +175,7 @@ test('a link that opens again at once changes no members', () => {
   expect(reach.changed(1_000)).toBeNull()
 })
 
-test('what nobody can read is counted', async () => {
+test('malformed messages are counted', async () => {
   const { world, nodes } = cluster()
   const raw = {
     type: 'message',
@@ -188,43 +188,46 @@ test('what nobody can read is counted', async () => {
   await world.runUntil(() => figure(nodes[1]!, 'malformed_total') === 1, 1_000)
 })
 
-test.each(seeds(10))('when parts meet, exactly one of each client id is left, the later, seed=%i', async (seed) => {
-  const { world, wires, nodes, see } = cluster(seed)
-  const all: FakeConnection[] = []
-  const { random } = world
-  const connect = (node: FakeNode, key: string) => {
-    const connection = new FakeConnection(node, key)
-    all.push(connection)
-    return connection
-  }
-  const [a, b, c] = nodes as [FakeNode, FakeNode, FakeNode]
-  for (let i = 0; i < 10; i++) connect(nodes[random.below(3)]!, `c${i}`)
-  await world.run(500)
-  wires.partition(['n1'], ['n2', 'n3'])
-  await world.run(random.below(2_000))
-  see(a, [a])
-  await world.run(random.below(2_000))
-  see(b, [b, c])
-  see(c, [b, c])
-  const latest: FakeConnection[] = []
-  for (let i = 0; i < 10; i++) {
-    // Not twice on one node: there its own registry sees to it.
-    const [first, second] = i % 2 === 0 ? [a, b] : [c, a]
-    for (const old of all) if (old.key === `c${i}` && (old.node === first || old.node === second)) old.leave()
-    connect(first!, `c${i}`)
-    await world.run(10 + random.below(50))
-    latest.push(connect(second!, `c${i}`))
-    await world.run(random.below(100))
-  }
-  await world.run(3_500)
-  wires.heal()
-  for (const node of nodes) {
-    await world.run(random.below(500))
-    see(node, nodes)
-    wires.cutSome(30)
-  }
-  await world.run(5_000)
-  const open = all.filter(({ state }) => state === 'open')
-  expect(new Set(open)).toEqual(new Set(latest))
-  expect(nodes.reduce((sum, node) => sum + figure(node, 'owned'), 0)).toBe(10)
-})
+test.each(seeds(10))(
+  'after a partition heals, only the latest connection of each client id is left, seed=%i',
+  async (seed) => {
+    const { world, wires, nodes, see } = cluster(seed)
+    const all: FakeConnection[] = []
+    const { random } = world
+    const connect = (node: FakeNode, key: string) => {
+      const connection = new FakeConnection(node, key)
+      all.push(connection)
+      return connection
+    }
+    const [a, b, c] = nodes as [FakeNode, FakeNode, FakeNode]
+    for (let i = 0; i < 10; i++) connect(nodes[random.below(3)]!, `c${i}`)
+    await world.run(500)
+    wires.partition(['n1'], ['n2', 'n3'])
+    await world.run(random.below(2_000))
+    see(a, [a])
+    await world.run(random.below(2_000))
+    see(b, [b, c])
+    see(c, [b, c])
+    const latest: FakeConnection[] = []
+    for (let i = 0; i < 10; i++) {
+      // Use two different nodes, because the local registry handles duplicates on one node.
+      const [first, second] = i % 2 === 0 ? [a, b] : [c, a]
+      for (const old of all) if (old.key === `c${i}` && (old.node === first || old.node === second)) old.leave()
+      connect(first!, `c${i}`)
+      await world.run(10 + random.below(50))
+      latest.push(connect(second!, `c${i}`))
+      await world.run(random.below(100))
+    }
+    await world.run(3_500)
+    wires.heal()
+    for (const node of nodes) {
+      await world.run(random.below(500))
+      see(node, nodes)
+      wires.cutSome(30)
+    }
+    await world.run(5_000)
+    const open = all.filter(({ state }) => state === 'open')
+    expect(new Set(open)).toEqual(new Set(latest))
+    expect(nodes.reduce((sum, node) => sum + figure(node, 'owned'), 0)).toBe(10)
+  },
+)

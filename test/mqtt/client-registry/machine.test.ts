@@ -5,7 +5,7 @@ import { ClientRegistry } from '../../../src/mqtt/client-registry/registry.ts'
 
 const MEMBERS = ['n1', 'n2', 'n3']
 const ownerOf = (key: string) => new Rendezvous(MEMBERS).ownerOf(key)!
-/** A key that falls to the node. */
+/** Returns a key that the given node owns. */
 const keyOf = (owner: string, from = 0) => {
   for (let i = from; ; i++) if (ownerOf(`c${i}`) === owner) return `c${i}`
 }
@@ -13,7 +13,7 @@ const keyOf = (owner: string, from = 0) => {
 function machine(name = 'n1') {
   const registry = new ClientRegistry<string>(name, 1)
   registry.setMembers(MEMBERS, 0)
-  /** What it says since the last look, but digests. */
+  /** Returns the registry's output since the last call, without digests. */
   const said = () => {
     const lines: string[] = []
     for (const [to, messages] of registry.messages()) {
@@ -36,7 +36,7 @@ function machine(name = 'n1') {
   return { registry, said, hear }
 }
 
-test('of two with one time the node decides, in whatever order they come', () => {
+test('the node id breaks a tie between equal timestamps, in either arrival order', () => {
   for (const [first, second] of [
     ['n2', 'n3'],
     ['n3', 'n2'],
@@ -49,7 +49,7 @@ test('of two with one time the node decides, in whatever order they come', () =>
   }
 })
 
-test('a CONNECT is granted as soon as the one before is withdrawn', () => {
+test('a CONNECT is granted as soon as the previous claim is withdrawn', () => {
   const { said, hear } = machine()
   const key = keyOf('n1')
   hear('n2', { type: 'claim', key, time: 5, fresh: true })
@@ -59,7 +59,7 @@ test('a CONNECT is granted as soon as the one before is withdrawn', () => {
   expect(said()).toEqual(['n3 granted 6'])
 })
 
-test('of two CONNECTs that both wait the later stays', () => {
+test('the later of two waiting CONNECTs wins', () => {
   const { said, hear } = machine()
   const key = keyOf('n1')
   hear('n2', { type: 'claim', key, time: 1, fresh: false })
@@ -71,7 +71,7 @@ test('of two CONNECTs that both wait the later stays', () => {
   expect(said()).toEqual(['n3 granted 9'])
 })
 
-test('a claim that is repeated is answered again', () => {
+test('a repeated claim is granted again', () => {
   const { said, hear } = machine()
   const key = keyOf('n1')
   for (let i = 0; i < 2; i++) {
@@ -80,7 +80,7 @@ test('a claim that is repeated is answered again', () => {
   }
 })
 
-test('what an earlier run of a node says does not count', () => {
+test('messages from an earlier incarnation of a node are ignored', () => {
   const { registry, said, hear } = machine()
   const key = keyOf('n1')
   hear('n2', { type: 'claim', key, time: 5, fresh: true }, 0, 2)
@@ -91,11 +91,11 @@ test('what an earlier run of a node says does not count', () => {
   expect(said()).toEqual(['n2 granted 3'])
 })
 
-test('a newer connection of the same node takes its claim along; the older one releases nothing', () => {
+test('a newer connection on the same node replaces the claim, and releasing the older one has no effect', () => {
   const { registry, said } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'old', 50, 0)
-  // The clock went back: the later CONNECT counts as later all the same.
+  // The clock went back, but the later CONNECT must still win.
   registry.claim(key, 'new', 40, 0)
   expect(said()).toEqual(['n2 claim 50 true', 'n2 withdraw 50', 'n2 claim 51 true'])
   registry.release(key, 'old', 0)
@@ -104,7 +104,7 @@ test('a newer connection of the same node takes its claim along; the older one r
   expect([said(), registry.held]).toEqual([['n2 withdraw 51'], 0])
 })
 
-test('only the owner of now, and only once, closes a connection', () => {
+test('only the current owner can close a connection, and only once', () => {
   const { registry, said, hear } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
@@ -117,7 +117,7 @@ test('only the owner of now, and only once, closes a connection', () => {
   expect(said()).toEqual(['evicted c'])
 })
 
-test('a CONNECT whose owner is gone is claimed elsewhere at once; a gone owner is told nothing', () => {
+test('a waiting claim moves immediately when its owner leaves, and the old owner gets no withdrawal', () => {
   const { registry, said, hear } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
@@ -127,13 +127,13 @@ test('a CONNECT whose owner is gone is claimed elsewhere at once; a gone owner i
   expect(said()).toEqual(elsewhere === 'n1' ? ['granted c'] : ['n3 claim 5 true'])
   if (elsewhere === 'n3') hear('n3', { type: 'granted', key, time: 5 })
   said()
-  // It is back: what it may know of before is of no use.
+  // The owner returns. Any claims that it still holds are void.
   registry.setMembers(MEMBERS, 0)
   registry.tick(200)
   expect(said()).toEqual([...(elsewhere === 'n3' ? ['n3 withdraw 5'] : []), 'n2 claim 5 false'])
 })
 
-test('after a reset nothing is taken back that was claimed before it', () => {
+test('claims made before a reset are not withdrawn after it', () => {
   const { registry, said, hear } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)
@@ -147,7 +147,7 @@ test('after a reset nothing is taken back that was claimed before it', () => {
   expect(said()).toEqual(['n2 claim 6 true'])
 })
 
-test('a clock that is behind takes a later time, a bounded number of times', () => {
+test('a claim from a slow clock is retried with a later time, a limited number of times', () => {
   const { registry, said, hear } = machine()
   const key = keyOf('n2')
   registry.claim(key, 'c', 5, 0)

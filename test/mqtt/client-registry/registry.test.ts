@@ -29,7 +29,7 @@ describe('a CONNECT', () => {
     ])
   })
 
-  test('on any node closes the connection before, and is granted when that one is gone', () => {
+  test('on any node closes the previous connection, and is granted once that has closed', () => {
     const sim = clients()
     sim.strict = true
     for (let i = 0; i < 20; i++) {
@@ -44,7 +44,7 @@ describe('a CONNECT', () => {
     expect(sim.problems).toEqual([])
   })
 
-  test('counts as the later one although its clock is behind that of the one before', () => {
+  test('wins even if its clock is behind that of the previous connection', () => {
     const sim = clients()
     sim.strict = true
     const [a, b] = sim.nodes
@@ -59,7 +59,7 @@ describe('a CONNECT', () => {
     expect(sim.problems).toEqual([])
   })
 
-  test('goes on without its owner when that does not answer in time', () => {
+  test('is accepted if its owner does not respond in time', () => {
     const sim = clients()
     sim.partition([sim.nodes[2]!], 100_000)
     const all = Array.from({ length: 12 }, (_, i) => sim.connect(sim.nodes[0]!, `c${i}`))
@@ -70,7 +70,7 @@ describe('a CONNECT', () => {
     expect(all.every(({ state }) => state === 'open')).toBe(true)
   })
 
-  test('asks the new owner when the old one is gone', () => {
+  test('is claimed at the new owner when the old one leaves', () => {
     const sim = clients()
     sim.partition([sim.nodes[2]!], 0)
     sim.run(1)
@@ -80,7 +80,7 @@ describe('a CONNECT', () => {
     expect(all.every(({ state }) => state === 'open')).toBe(true)
   })
 
-  test('is not held up for long by one that does not close', () => {
+  test('waits only a limited time for a connection that does not close', () => {
     const sim = clients()
     const stuck = sim.connect(sim.nodes[0]!, 'c')
     sim.run(100)
@@ -99,7 +99,7 @@ describe('a CONNECT', () => {
 })
 
 describe('after', () => {
-  test('a member came, its share of the claims moves to it, at a bounded rate', () => {
+  test('a member joins, its share of the claims moves to it at a bounded rate', () => {
     const sim = clients({ nodes: 4, registry: { sweepSlice: 20 } })
     const three = ['n1', 'n2', 'n3']
     for (const node of sim.nodes) sim.view(node, three)
@@ -114,7 +114,7 @@ describe('after', () => {
     expect(sim.nodes.reduce((sum, { machine }) => sum + machine.owned, 0)).toBe(900)
   })
 
-  test('the restart of an owner everything is claimed there again; of a holder nothing is left', () => {
+  test('a restart, an owner gets all its claims again and the claims of the restarted node are removed', () => {
     const sim = clients()
     const all = Array.from({ length: 90 }, (_, i) => sim.connect(sim.nodes[i % 3]!, `c${i}`))
     sim.run(200)
@@ -127,7 +127,7 @@ describe('after', () => {
     expect(sim.open('c1')).toEqual([again])
   })
 
-  test('a lost message the digests agree again', () => {
+  test('a lost message, the digests repair the state', () => {
     const sim = clients()
     for (let i = 0; i < 30; i++) sim.connect(sim.nodes[0]!, `c${i}`)
     sim.run(100)
@@ -144,7 +144,7 @@ describe('after', () => {
     expect(sim.messages - before).toBeLessThan(11 * 9)
   })
 
-  test('more than an owner keeps, clients get in all the same', () => {
+  test('the claim limit of an owner is reached, clients are still accepted', () => {
     const sim = clients({ nodes: 2, registry: { claimsMax: 10 } })
     const all = Array.from({ length: 60 }, (_, i) => sim.connect(sim.nodes[0]!, `c${i}`))
     sim.run(300)
@@ -159,7 +159,7 @@ describe('after', () => {
 const SEEDS = seeds(60)
 
 test.each(SEEDS)(
-  'while the members stay, never two of a client id, and CONNECTs at once leave exactly one, seed=%i',
+  'with stable membership a client id never has two connections, and concurrent CONNECTs leave exactly one, seed=%i',
   (seed) => {
     const sim = clients({ seed, nodes: 2 + (seed % 4), delayMsMax: 150, skewMsMax: seed % 3 === 0 ? 5_000 : 0 })
     sim.strict = true
@@ -182,7 +182,7 @@ test.each(SEEDS)(
 )
 
 test.each(SEEDS)(
-  'through cuts, restarts and changing views: when all see each other, one is left within 5 s, the latest, seed=%i',
+  'after partitions, restarts and membership changes, only the latest connection is left within 5 s, seed=%i',
   (seed) => {
     const sim = clients({ seed, nodes: 3 + (seed % 3), delayMsMax: 50 })
     const { random } = sim.world
@@ -195,7 +195,7 @@ test.each(SEEDS)(
       if (round % 8 === 2) sim.partition(sim.nodes.slice(0, 1 + random.below(sim.nodes.length - 1)), 3_000)
       if (round % 8 === 6) sim.heal(2_000)
       if (random.below(12) === 0) sim.restart(at())
-      // Somebody sees somebody for dead who is not.
+      // One node wrongly considers another dead.
       if (random.below(8) === 0) {
         const node = at()
         sim.view(
@@ -207,7 +207,7 @@ test.each(SEEDS)(
     }
     sim.partition([sim.nodes[0]!], 1_000)
     sim.run(4_000)
-    /** When both sides have one, the later CONNECT wins. */
+    /** If both sides of a partition have a connection, the later CONNECT wins. */
     const wanted = new Map<string, number>()
     for (const key of keys) {
       sim.connect(sim.nodes[random.below(2)]!, key)
@@ -238,12 +238,12 @@ describe('on the wire', () => {
   ]
   const bytes = Buffer.from(encodeMessages(9, messages))
 
-  test('all kinds come back', () => {
+  test('every message type survives a round trip', () => {
     expect(decodeMessages(bytes)).toEqual({ run: 9, messages })
     expect(decodeMessages(Buffer.from(encodeMessages(1, [])))).toEqual({ run: 1, messages: [] })
   })
 
-  test('bytes of anybody are read or not, and never thrown at', () => {
+  test('decoding arbitrary bytes never throws', () => {
     const random = seededRandom(1)
     const small = Buffer.from(
       encodeMessages(
@@ -265,7 +265,7 @@ describe('on the wire', () => {
 describe('rendezvous', () => {
   const keys = Array.from({ length: 6_000 }, (_, i) => `tenant\0client-${i}`)
 
-  test('spreads keys evenly; who comes or goes moves only its own', () => {
+  test('spreads keys evenly, and a member that joins or leaves moves only its own keys', () => {
     const three = new Rendezvous(['a', 'b', 'c'])
     const four = new Rendezvous(['d', 'c', 'b', 'a'])
     const counts = new Map<string, number>()

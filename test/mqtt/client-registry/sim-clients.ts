@@ -7,7 +7,7 @@ export interface SimConnection {
   id: number
   key: string
   node: SimNode
-  /** When its CONNECT came, in simulated ms. */
+  /** Arrival time of its CONNECT, in simulated ms. */
   cameMs: number
   state: 'asks' | 'open' | 'closing' | 'closed'
   refused: boolean
@@ -33,20 +33,23 @@ export class SimNode {
 export interface SimClientsOptions {
   seed: number
   nodes: number
-  /** Of a message, at most. */
+  /** Maximum message delay. */
   delayMsMax?: number
   /** Clocks are wrong by up to this much. */
   skewMsMax?: number
   registry?: Partial<RegistryOptions>
 }
 
-/** Registries of nodes over links that delay, and lose only what was on its way when a node is given up. */
+/**
+ * Simulated registries connected by links with delays. Messages are lost only if they are in flight when a node is
+ * declared dead.
+ */
 export class SimClients {
   readonly world: World
   readonly nodes: SimNode[]
   readonly all: SimConnection[] = []
   readonly problems: string[] = []
-  /** Said after each grant: for tests that want no two at any time. */
+  /** If true, every grant checks that the client id has no other connection. */
   strict = false
   messages = 0
   readonly #options: RegistryOptions
@@ -71,7 +74,7 @@ export class SimClients {
     return this.world.elapsedMs
   }
 
-  /** All nodes see all, at once. */
+  /** Makes all nodes see each other immediately. */
   join(): void {
     for (const node of this.nodes)
       this.view(
@@ -86,7 +89,7 @@ export class SimClients {
     this.#perform(node)
   }
 
-  /** Each node sees its own part only, some time later. */
+  /** Splits the cluster. After a delay, each node sees only its own side. */
   partition(left: readonly SimNode[], withinMs: number): void {
     const right = this.nodes.filter((node) => !left.includes(node))
     for (const a of left)
@@ -101,7 +104,7 @@ export class SimClients {
     this.#seeLater(this.nodes, this.nodes, withinMs)
   }
 
-  /** The process ends, and with it its connections; it is started again at once. */
+  /** Restarts a node immediately, which drops its connections. */
   restart(node: SimNode): void {
     for (const connection of node.connections.values()) connection.state = 'closed'
     node.connections.clear()
@@ -128,7 +131,7 @@ export class SimClients {
     return connection
   }
 
-  /** The connection is gone: by its client, or because it was told. */
+  /** Closes a connection, on the client's initiative or after a takeover. */
   close(connection: SimConnection): void {
     if (connection.state === 'closed') return
     connection.state = 'closed'
@@ -208,7 +211,7 @@ export class SimClients {
     else deliver()
   }
 
-  /** What is held when a node is given up is lost, mostly. */
+  /** Holds a message during a partition. Most held messages are lost when the node is declared dead. */
   #hold(way: string, deliver: () => void): void {
     if (this.world.random.below(3) > 0) return
     this.#held.set(way, [...(this.#held.get(way) ?? []), deliver])

@@ -67,7 +67,7 @@ const message = {
   userProperties,
 }
 
-/** Some of the properties in version 5, none before. */
+/** A random subset of the properties for MQTT 5, and none for 3.x. */
 function some<T>(version: ProtocolVersion, model: { [K in keyof T]: Arbitrary<T[K]> }): Arbitrary<Partial<T>> {
   if (version < 5) return fc.constant({})
   return fc.record<object>(model, { requiredKeys: [], noNullPrototype: true }) as Arbitrary<Partial<T>>

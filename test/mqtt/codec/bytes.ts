@@ -23,7 +23,10 @@ export interface ValidFixture extends Fixture {
   oneWay?: true
 }
 
-/** Is refused with `reason`; a CONNECT is answered in `connack` (default: not at all). */
+/**
+ * A packet that must be refused with `reason`. For a CONNECT, `connack` is the version of the expected CONNACK
+ * (default: none).
+ */
 export interface InvalidFixture extends Fixture {
   reason: number
   connack?: ProtocolVersion

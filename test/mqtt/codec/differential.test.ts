@@ -6,15 +6,15 @@ import { packets, SIDES } from './arbitraries.ts'
 import { decodeFrame } from './bytes.ts'
 import { encodeForwarded, forPeer, peerDecode, peerEncode, toPeer } from './peer.ts'
 
-/** The codec against `mqtt-packet`, which was written by others from the same specification. */
+/** Compares the codec with `mqtt-packet`, an independent implementation. */
 describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
   const comparable = packets(version, direction)
     .map(forPeer)
     .filter((packet) => packet !== null)
-    // The peer wants a topic even where an alias stands for it.
+    // `mqtt-packet` requires a topic even if an alias replaces it.
     .filter((packet) => packet.type !== 'publish' || packet.topic !== '')
 
-  test('what we write, the peer reads', () => {
+  test('mqtt-packet decodes what we encode', () => {
     fc.assert(
       fc.property(comparable, (packet) => {
         const read = peerDecode(encodePacket(packet, version), version)
@@ -24,13 +24,13 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
     )
   })
 
-  test('what the peer writes, we read', () => {
+  test('we decode what mqtt-packet encodes', () => {
     fc.assert(
       fc.property(comparable, (packet) => {
         const frame = peerEncode(packet, version)
         const read = decodeFrame(frame, version, direction)
         if (read.type === 'connect' && read.will !== null) {
-          // The peer has an order of its own for properties.
+          // `mqtt-packet` writes properties in a different order.
           deepEqual(read.will.rawProperties.length, encodeForwarded(read.will.properties).length)
           read.will.rawProperties = encodeForwarded(read.will.properties)
         }
@@ -41,7 +41,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
   })
 })
 
-/** The peer leaves out a property list that is empty. */
+/** `mqtt-packet` omits an empty property list. */
 function withoutEmptyProperties(packet: object): object {
   const bag = { ...packet } as Record<string, unknown>
   if (bag.properties !== undefined && Object.keys(bag.properties as object).length === 0) delete bag.properties

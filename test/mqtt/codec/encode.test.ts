@@ -41,7 +41,7 @@ describe('encodeWithin', () => {
     expect(encodeWithin(packet, 5, least.length - 1)).toBeNull()
   })
 
-  test('what must stay complete is never cut', () => {
+  test('packets that must stay complete are never shortened', () => {
     const userProperties: [string, string][] = [['k', 'v']]
     const whole: Packet[] = [
       {
@@ -74,7 +74,7 @@ describe('encodePacket', () => {
     expect(refuse(0x95)).toBe('20020003')
   })
 
-  test('3.x SUBACK knows one failure; 3.1 has no session present', () => {
+  test('a 3.x SUBACK has one failure code, and 3.1 has no Session Present flag', () => {
     const suback: Packet = { type: 'suback', packetId: 1, reasonCodes: [0x87, 2, 0x9e], properties: {} }
     expect(encodePacket(suback, 4).toString('hex')).toBe('90050001800280')
     const connack: Packet = { type: 'connack', sessionPresent: true, reasonCode: 0, properties: {} }
@@ -102,7 +102,7 @@ describe('encodePacket', () => {
     }
   })
 
-  test('a string that cannot be put on the wire breaks an invariant', () => {
+  test('a string that cannot be encoded fails an assertion', () => {
     const packet: Packet = {
       type: 'puback',
       packetId: 1,

@@ -19,7 +19,7 @@ const options = { noLocal: false, retainAsPublished: false, retainHandling: 0 }
 /** MQTT 3.1 and 3.1.1, well formed. */
 export const VALID_3: ValidFixture[] = [
   {
-    name: 'CONNECT 3.1.1, least',
+    name: 'CONNECT 3.1.1, minimal',
     version: 4,
     wire: `
       10 0c         # CONNECT, 12 bytes
@@ -251,9 +251,9 @@ const MALFORMED = 0x81
 const PROTOCOL = 0x82
 const VERSION = 0x84
 
-/** MQTT 3.1 and 3.1.1, to be refused. Without `connack` the connection closes in silence. */
+/** Invalid MQTT 3.1 and 3.1.1 packets. Without `connack`, the connection closes without a response. */
 export const INVALID_3: InvalidFixture[] = [
-  // CONNECT: who is it that speaks?
+  // CONNECT: protocol name and level
   bad('protocol level 3 of MQTT', '10 0c 00 04 "MQTT" 03 02 00 3c 00 00', VERSION, 4),
   bad('protocol level 0', '10 0c 00 04 "MQTT" 00 02 00 3c 00 00', VERSION, 4),
   bad('protocol level 6', '10 0c 00 04 "MQTT" 06 02 00 3c 00 00', VERSION, 5),

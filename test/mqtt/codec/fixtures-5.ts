@@ -33,10 +33,10 @@ const subscription: Subscription = {
 const problem = { reasonString: 'no', userProperties: [['k', 'v']] as [string, string][] }
 const PROBLEM = '1f 00 02 "no" 26 00 01 "k" 00 01 "v"' // 12 bytes
 
-/** MQTT 5.0, well formed. Properties stand in the order of the encoder unless one way. */
+/** Valid MQTT 5.0 packets. Properties are in the encoder's order unless the fixture is `oneWay`. */
 export const VALID_5: ValidFixture[] = [
   {
-    name: 'CONNECT 5.0, least',
+    name: 'CONNECT 5.0, minimal',
     version: 5,
     wire: '10 0d 00 04 "MQTT" 05 02 00 3c 00 00 00',
     packet: CONNECT,
@@ -125,7 +125,7 @@ export const VALID_5: ValidFixture[] = [
     oneWay: true,
   },
   {
-    name: 'CONNACK 5.0, least',
+    name: 'CONNACK 5.0, minimal',
     version: 5,
     from: 'from-server',
     wire: '20 03 00 00 00',
@@ -184,7 +184,7 @@ export const VALID_5: ValidFixture[] = [
       },
     },
   },
-  { name: 'PUBLISH 5.0, least', version: 5, wire: '30 05 00 01 "a" 00 "p"', packet: PUBLISH },
+  { name: 'PUBLISH 5.0, minimal', version: 5, wire: '30 05 00 01 "a" 00 "p"', packet: PUBLISH },
   {
     name: 'PUBLISH 5.0, all that a client may send',
     version: 5,
@@ -453,7 +453,7 @@ export const INVALID_5: InvalidFixture[] = [
   bad('PUBLISH, user property cut', publish(6, '26 00 01 "k" 00 01'), MALFORMED),
   bad('PUBLISH, subscription identifier from a client [MQTT-3.3.4-6]', publish(2, '0b 01'), PROTOCOL),
   bad('PUBLISH, property of another packet', publish(3, '21 00 01'), MALFORMED),
-  bad('PUBLISH, property that nobody has', publish(2, '00 00'), MALFORMED),
+  bad('PUBLISH, unknown property', publish(2, '00 00'), MALFORMED),
   bad('PUBLISH, + in the topic', '30 04 00 01 "+" 00', MALFORMED),
   bad('PUBLISH, packet id 0', '32 06 00 01 "a" 00 00 00', PROTOCOL),
   fromServer('PUBLISH, subscription identifier 0', publish(2, '0b 00'), PROTOCOL),

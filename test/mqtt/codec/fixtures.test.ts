@@ -46,7 +46,7 @@ describe('packets to refuse', () => {
     expect(hotReason(row) ?? row.reason).toBe(row.reason)
   })
 
-  // In other packets bytes may be missing from a payload, a list or an optional end without making the rest wrong.
+  // Only these packets are invalid at every truncation. Others have a payload, a list or an optional tail.
   const exact = VALID.filter((row) => row.oneWay === undefined && /^(CONN|AUTH)/.test(row.name))
   test.each(exact.map((row) => [row.name, row] as const))('%s: cut at every byte', (_, row) => {
     const frame = bytes(row.wire)
@@ -59,7 +59,7 @@ describe('packets to refuse', () => {
   })
 })
 
-/** What the hot path says of a PUBLISH or an ack; undefined for other packets. */
+/** The hot-path parser's result for a PUBLISH or an ack, and undefined for other packets. */
 function hotReason(row: Fixture): number | undefined {
   const reader = new FrameReader(1_000_000)
   reader.push(bytes(row.wire))

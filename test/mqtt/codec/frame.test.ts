@@ -29,7 +29,7 @@ describe('FrameReader', () => {
     expect(reader.buffer.length, 'an idle connection pins no chunk').toBe(0)
   })
 
-  test('a frame that was cut is handed over: later frames do not overwrite it', () => {
+  test('a reassembled frame is not overwritten by later frames', () => {
     const reader = new FrameReader(100)
     reader.push(bytes('30 05 00'))
     expect(reader.next()).toBe(FRAME_MORE)
@@ -43,7 +43,7 @@ describe('FrameReader', () => {
     expect(reader.buffer.subarray(reader.start, reader.end).toString('hex')).toBe('30050001620304')
   })
 
-  test('a length that is announced costs nothing: memory follows what has arrived', () => {
+  test('memory grows with the bytes received, not with the announced length', () => {
     const reader = new FrameReader(16 * MIB)
     reader.push(bytes('30 fb ff ff 07 00')) // 16,777,211 bytes, and one of them
     expect(reader.next()).toBe(FRAME_MORE)
@@ -95,7 +95,7 @@ describe('FrameReader', () => {
     expect(single.first).toBe(0x30)
   })
 
-  test('a failure is final, and lets go of all memory', () => {
+  test('a failure is final and releases all memory', () => {
     const reader = new FrameReader(10)
     reader.push(bytes('c0 00 30 7f 00 00 00 c0 00'))
     expect(reader.next()).toBe(FRAME_READY)
@@ -153,7 +153,7 @@ describe('FrameReader', () => {
     expect(ids).toEqual([1, 2])
   })
 
-  test('nothing at all is no frame', () => {
+  test('empty input yields no frame', () => {
     const reader = new FrameReader(100)
     expect(reader.next()).toBe(FRAME_MORE)
     reader.push(Buffer.alloc(0))

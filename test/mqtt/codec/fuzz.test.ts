@@ -6,7 +6,7 @@ import { Fuzz } from './fuzz.ts'
 /** `FUZZ_RUNS=1000000 FUZZ_SEED=7 npx vitest run test/mqtt/codec/fuzz.test.ts` for more than the default. */
 const RUNS = Number(process.env.FUZZ_RUNS ?? 50_000)
 const SEED = Number(process.env.FUZZ_SEED ?? 1)
-/** Far above what the streams take. */
+/** Far above the expected run time. */
 const TIMEOUT_MS = 20_000 + RUNS
 const HEAP_GROWTH_BYTES_MAX = 8 * 1024 * 1024
 
@@ -20,7 +20,7 @@ test(`${RUNS} mutated streams: no throw, no hang, no growth; seed ${SEED}`, { ti
   step(RUNS - RUNS / 10)
   const growth = liveBytes() - before
   expect(growth).toBeLessThan(HEAP_GROWTH_BYTES_MAX)
-  // A run that is refused at once, or never, looks at nothing.
+  // Guard against a useless run, in which nearly all streams are refused or none is.
   const { streams, frames, decoded, refused } = fuzz.counts
   expect(streams).toBe(RUNS)
   expect(frames).toBeGreaterThan(RUNS)
@@ -29,7 +29,7 @@ test(`${RUNS} mutated streams: no throw, no hang, no growth; seed ${SEED}`, { ti
   if (process.env.FUZZ_RUNS !== undefined) console.log({ ...fuzz.counts, growthBytes: growth })
 })
 
-/** What is in use after a collection, buffers included. */
+/** Memory in use after a garbage collection, including buffers. */
 function liveBytes(): number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void

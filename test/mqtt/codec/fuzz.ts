@@ -23,7 +23,7 @@ import { INVALID_5, VALID_5 } from './fixtures-5.ts'
 import { encodeForwarded } from './peer.ts'
 
 const FRAMES = [...VALID_3, ...VALID_5, ...INVALID_3, ...INVALID_5].map((row) => bytes(row.wire))
-/** What may be well formed, by version and side: most of a stream, so that it gets past the first frame. */
+/** Valid frames by version and direction. Streams are built from them, so that decoding gets past the first frame. */
 const VALID_FRAMES = {
   old: { 'from-client': pool(VALID_3, 'from-client'), 'from-server': pool(VALID_3, 'from-server') },
   new: { 'from-client': pool(VALID_5, 'from-client'), 'from-server': pool(VALID_5, 'from-server') },
@@ -34,7 +34,7 @@ function pool(rows: readonly ValidFixture[], direction: Direction): Buffer[] {
 }
 
 const LIMITS = [16, 200, 100_000]
-/** Bytes that mean something somewhere: lengths, property identifiers, wildcards, parts of UTF-8. */
+/** Byte values with a special meaning: lengths, property identifiers, wildcards and parts of UTF-8. */
 const TELLING = [0, 1, 2, 3, 4, 5, 8, 9, 0x0b, 0x11, 0x1f, 0x23, 0x26, 0x2b, 0x2f, 0x7f, 0x80, 0xbf, 0xc3, 0xed, 0xff]
 
 export interface FuzzCounts {
@@ -44,7 +44,7 @@ export interface FuzzCounts {
   refused: number
 }
 
-/** Feeds mutated streams to the codec, and throws where it breaks a promise. The same seed gives the same run. */
+/** Feeds mutated streams to the codec, and throws if it breaks an invariant. The same seed gives the same run. */
 export class Fuzz {
   readonly counts: FuzzCounts = { streams: 0, frames: 0, decoded: 0, refused: 0 }
   readonly #publish = new PublishView()
@@ -57,7 +57,7 @@ export class Fuzz {
     this.#state = seed
   }
 
-  /** One stream; the message of what it throws holds the stream. */
+  /** Tests one stream. A thrown error includes the stream in hex. */
   step(): void {
     const version = ([3, 4, 5, 5] as const)[this.#below(4)]!
     const direction: Direction = this.#below(4) === 0 ? 'from-server' : 'from-client'
@@ -117,7 +117,7 @@ export class Fuzz {
     if (packet.type === 'publish') this.#forward(packet)
   }
 
-  /** What was accepted can be written, and reads as the same. */
+  /** Checks that an accepted packet can be encoded and decodes to the same packet. */
   #roundTrip(packet: Packet, version: ProtocolVersion, direction: Direction): void {
     const once = encodePacket(packet, version)
     const reader = new FrameReader(2 * once.length)
@@ -128,7 +128,7 @@ export class Fuzz {
     check(encodePacket(again, version).equals(once), 'a packet changed on its way')
   }
 
-  /** A message that was accepted can be sent on. Its properties keep all that is not of one hop. */
+  /** Checks that an accepted message can be forwarded with all its end-to-end properties. */
   #forward(packet: Packet & { type: 'publish' }): void {
     const view = this.#publish
     const out = this.#out

@@ -17,7 +17,7 @@ const REFUSED = { type: 'error', reasonCode: 0x97 }
 const options = { qos: 0 as const, noLocal: false, retainAsPublished: false, retainHandling: 0 }
 const pairs = (count: number) => Array.from({ length: count }, (_, i): [string, string] => [`${i}`, ''])
 
-describe('what one packet may hold', () => {
+describe('limits per packet', () => {
   test('topic filters', () => {
     const filters = (count: number) => Array.from({ length: count }, (_, i) => `f/${i}`)
     const subscribe = (count: number): Packet => ({
@@ -39,7 +39,7 @@ describe('what one packet may hold', () => {
     }
   })
 
-  test('user properties, save of a PUBLISH', () => {
+  test('user properties, except in a PUBLISH', () => {
     const disconnect = (count: number): Packet => ({
       type: 'disconnect',
       reasonCode: 0,
@@ -49,7 +49,7 @@ describe('what one packet may hold', () => {
     expect(decodeFrame(encodePacket(disconnect(MAX + 1), 5), 5, 'from-client')).toMatchObject(REFUSED)
   })
 
-  test('a PUBLISH passes on however many there are, around what is taken out', () => {
+  test('a PUBLISH forwards any number of user properties, before and after stripped ones', () => {
     const properties = { messageExpiryInterval: 9, contentType: 'x', topicAlias: 3, userProperties: pairs(MAX + 1) }
     const frame = encodePacket(
       {

@@ -2,14 +2,14 @@ import mqttPacket from 'mqtt-packet'
 import type { Packet, ProtocolVersion, PublishProperties, WillProperties } from '../../../src/mqtt/codec/index.ts'
 
 /**
- * `mqtt-packet` as the independent peer: its packets are our packets in other words.
+ * Adapts `mqtt-packet` as an independent reference codec (the "peer").
  *
- * What it cannot say is left out of the comparison, by {@link forPeer}: the order of user properties with different
+ * {@link forPeer} removes what it cannot express from the comparison: the order of user properties with different
  * names, empty user property values, and a password without a user name.
  */
 type Bag = Record<string, unknown>
 
-/** What the peer can express of a packet; null when it cannot at all. */
+/** Reduces a packet to what the peer can express. Returns null if it cannot express it at all. */
 export function forPeer(packet: Packet): Packet | null {
   const copy = structuredClone(packet) as Packet
   if (copy.type === 'connect') {
@@ -41,7 +41,7 @@ function tame(holder: object): void {
   properties.userProperties = named.sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
 }
 
-/** Our packet in the peer's words. */
+/** Converts our packet to the peer's representation. */
 export function toPeer(packet: Packet, version: ProtocolVersion): mqttPacket.Packet {
   const bag: Bag = { cmd: packet.type }
   if ('packetId' in packet && packet.packetId > 0) bag.messageId = packet.packetId
@@ -91,7 +91,7 @@ export function toPeer(packet: Packet, version: ProtocolVersion): mqttPacket.Pac
   return bag as unknown as mqttPacket.Packet
 }
 
-/** By 3.x return code, in version 5 reason codes. */
+/** MQTT 5 reason codes, indexed by 3.x return code. */
 const RETURN_CODES = [0, 0x84, 0x85, 0x88, 0x86, 0x87]
 
 function propertiesToPeer(properties: object): Bag {
@@ -112,7 +112,7 @@ function propertiesToPeer(properties: object): Bag {
   return bag
 }
 
-/** What the peer reads from one whole packet, in its own words, without what is only bookkeeping. */
+/** Decodes one packet with the peer, and removes its internal fields. */
 export function peerDecode(frame: Buffer, version: ProtocolVersion): Bag {
   const parser = mqttPacket.parser({ protocolVersion: version })
   const seen: Bag[] = []
@@ -137,7 +137,7 @@ function plain(packet: Bag): Bag {
   return bag
 }
 
-/** The properties of a message that go on, as the encoder writes them; written here by hand, as a second opinion. */
+/** An independent encoding of a message's forwarded properties, to compare with the codec's. */
 export function encodeForwarded(properties: PublishProperties | WillProperties): Uint8Array {
   const parts: Buffer[] = []
   const prefixed = (value: string | Uint8Array) => {

@@ -39,7 +39,7 @@ function parse(view: PublishView, frame: Buffer, version: ProtocolVersion, fromS
 }
 
 describe('parsePublish', () => {
-  test.each(VERSIONS)('says of a version %i packet what it is, with one view for all', (version) => {
+  test.each(VERSIONS)('parses version %i packets correctly with one reused view', (version) => {
     const view = new PublishView()
     fc.assert(
       fc.property(publishes(version, 'from-client'), (packet) => {
@@ -113,7 +113,7 @@ describe('checkTopicName', () => {
 })
 
 describe('writePublish', () => {
-  test.each(VERSIONS)('writes version %i as the general encoder does, and as large as it says', (version) => {
+  test.each(VERSIONS)('encodes version %i like the general encoder, with the predicted size', (version) => {
     const out = new PublishOut()
     fc.assert(
       fc.property(publishes(version, 'from-server'), fc.integer({ min: 0, max: 9 }), (packet, offset) => {

@@ -44,7 +44,7 @@ describe('reason codes', () => {
   test('3.x return codes', () => {
     const codes = [0x00, 0x84, 0x85, 0x86, 0x87, 0x8a, 0x8c, 0x90, 0x95, 0x97, 0x9a, 0x9b, 0x9d]
     expect(codes.map(connackReturnCode)).toEqual([0, 1, 2, 4, 5, 5, 5, 5, 3, 3, 5, 5, 3])
-    // Against the rules, or over in a moment: closed without a CONNACK.
+    // Protocol violations and temporary failures close the connection without a CONNACK.
     const silent = [0x80, 0x81, 0x82, 0x83, 0x88, 0x89, 0x8b, 0x9c, 0x9f]
     expect(silent.map(connackReturnCode)).toEqual(silent.map(() => null))
     expect([0, 1, 2, 3, 4, 5, 6].map(reasonOfReturnCode)).toEqual([0, 0x84, 0x85, 0x88, 0x86, 0x87, null])

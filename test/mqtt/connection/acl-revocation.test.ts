@@ -7,7 +7,7 @@ import { Harness } from './harness.ts'
 
 const KEPT = { clientId: 'p', cleanStart: false, properties: { sessionExpiryInterval: 60 } }
 
-/** Users and what they may subscribe to, as a file of rules that changes; null: a user that is gone. */
+/** A changeable ACL: the filters that each user may subscribe to. Null marks a deleted user. */
 function rules(allowed: Record<string, readonly string[] | null>, atHand = true) {
   const state = { generation: 0 }
   const identityOf = (user: string) => {
@@ -37,7 +37,7 @@ function rules(allowed: Record<string, readonly string[] | null>, atHand = true)
 test.each([
   ['$share/g/a', KEPT],
   ['a', { clientId: 'p' }],
-])('a subscription ends while its client may not have it: %s', async (filter, wish) => {
+])('a subscription is removed while the ACL denies it: %s', async (filter, wish) => {
   const { auth, change } = rules({ alice: [filter, 'b'] })
   const harness = await new Harness({ auth }).start()
   const client = await harness.connect({ ...wish, username: 'alice' })
@@ -52,7 +52,7 @@ test.each([
   expect(await become(['b'])).toEqual(['b'])
   expect(harness.eventsOf('subscribe.denied')).toMatchObject([{ detail: { filter } }])
   expect(client.closed).toBe(false)
-  // The rules were a mistake: the client never heard of them.
+  // The ACL change is reverted. The client was never told of it, so its subscription must return.
   expect(await become([filter, 'b'])).toEqual(['b', filter])
   await become(['b'])
   client.send({ type: 'unsubscribe', packetId: 9, filters: [filter], properties: {} })
@@ -60,7 +60,7 @@ test.each([
   expect(await become([filter, 'b'])).toEqual(['b'])
 })
 
-test('a session keeps a subscription that its client may not have now, and gets nothing by it', async () => {
+test('a persistent session keeps a denied subscription but receives nothing through it', async () => {
   const { auth, change } = rules({ alice: ['a'], bob: ['a'] })
   const harness = await new Harness({ auth }).start()
   const alice = await harness.connect({ ...KEPT, username: 'alice' })
@@ -79,7 +79,7 @@ test('a session keeps a subscription that its client may not have now, and gets 
   expect(alice.payloads()).toEqual(['1'])
 })
 
-test('a client that authenticates again with less keeps no more', async () => {
+test('re-authenticating with fewer permissions removes the denied subscriptions', async () => {
   let allowed = ['a', 'b']
   const authenticateExtended = async (): Promise<ExtendedAuthResult> => {
     const filters = allowed
@@ -98,7 +98,7 @@ test('a client that authenticates again with less keeps no more', async () => {
   expect(left.map(({ filter }) => filter)).toEqual(['b'])
 })
 
-test('a session comes back without the shared subscriptions that its client may not have any more', async () => {
+test('a resumed session loses the shared subscriptions that are now denied', async () => {
   const { auth, change } = rules({ alice: ['$share/g/a', 'b'] })
   const harness = await new Harness({ auth }).start()
   const before = await harness.connect({ ...KEPT, username: 'alice' })
@@ -112,7 +112,7 @@ test('a session comes back without the shared subscriptions that its client may 
 })
 
 test.each([true, false])(
-  'a session is no other user to read, unless it may have all of it (rules at hand: %s)',
+  'another user can resume a session only if it is allowed all its subscriptions (local rules: %s)',
   async (atHand) => {
     const { auth } = rules({ alice: ['a'], friend: ['a', 'c'], mallory: ['c'] }, atHand)
     const harness = await new Harness({ auth }).start()
@@ -131,7 +131,7 @@ test.each([true, false])(
   },
 )
 
-test('nobody loses a subscription because somebody else, who decides, does not answer', async () => {
+test('an unresponsive external authorizer removes no subscription', async () => {
   const { auth, change } = rules({ alice: ['a'] }, false)
   const harness = await new Harness({ auth }).start()
   const client = await harness.connect({ ...KEPT, username: 'alice' })
@@ -144,24 +144,21 @@ test('nobody loses a subscription because somebody else, who decides, does not a
   expect([...harness.inbox.sessions.get('default/p')!.subscriptions.keys()]).toEqual(['a'])
 })
 
-test.each([5, 4] as const)(
-  'who would be let in no more is closed, whatever they have (version %i)',
-  async (version) => {
-    const { auth, change } = rules({ alice: ['a'], bob: ['a'] })
-    const harness = await new Harness({ auth }).start()
-    const alice = await harness.connect({ version, username: 'alice' })
-    const bob = await harness.connect({ version, username: 'bob' })
-    change('alice', null)
-    await harness.world.run(500)
-    expect([alice.closed, bob.closed]).toEqual([true, false])
-    if (version === 5) expect((await alice.expect('disconnect')).reasonCode).toBe(0x87)
-    expect(harness.eventsOf('client.disconnected')).toMatchObject([
-      { detail: { user: 'alice', reason: 'not-authorized' } },
-    ])
-  },
-)
+test.each([5, 4] as const)('a revoked user is disconnected (version %i)', async (version) => {
+  const { auth, change } = rules({ alice: ['a'], bob: ['a'] })
+  const harness = await new Harness({ auth }).start()
+  const alice = await harness.connect({ version, username: 'alice' })
+  const bob = await harness.connect({ version, username: 'bob' })
+  change('alice', null)
+  await harness.world.run(500)
+  expect([alice.closed, bob.closed]).toEqual([true, false])
+  if (version === 5) expect((await alice.expect('disconnect')).reasonCode).toBe(0x87)
+  expect(harness.eventsOf('client.disconnected')).toMatchObject([
+    { detail: { user: 'alice', reason: 'not-authorized' } },
+  ])
+})
 
-test('what was allowed before the rules changed, and came to be after that, ends too', async () => {
+test('a subscription that was authorized before an ACL change and completes after it is removed too', async () => {
   const { auth, change } = rules({ alice: ['a'], bob: [] })
   const harness = await new Harness({ auth }).start()
   const alice = await harness.connect({ clientId: 'p', username: 'alice' })
@@ -184,7 +181,7 @@ test('what was allowed before the rules changed, and came to be after that, ends
   expect(harness.server.sessions.subscriptions('default' as never, 'p')).toEqual([])
 })
 
-test('a user that is gone while its CONNECT waits for its turn does not stay', async () => {
+test('a user who is deleted while its CONNECT is rate limited is disconnected', async () => {
   const { auth, change } = rules({ bob: [] })
   const harness = await new Harness({ auth, settings: { connectsPerSecondMax: 1 } }).start()
   harness.quotas.start()
@@ -202,7 +199,7 @@ test.each([
   ['may publish there no more', 'alice', [], ['p']],
   ['is gone', 'alice', null, ['p']],
   ['might do everything, and is gone', 'root', null, ['p']],
-])('a will is judged again when its connection ends: its client %s', async (_name, username, left, discarded) => {
+])('the will is authorized again at disconnect: its client %s', async (_name, username, left, discarded) => {
   const { auth, change } = rules({ [username]: ['b'] })
   const harness = await new Harness({ auth }).start()
   const will = { topic: 'b', payload: Buffer.from('x'), qos: 1, retain: false, properties: {} } as const
@@ -220,7 +217,7 @@ test.each([
   expect(denied).toEqual(discarded.map(() => ({ topic: 'b', qos: 1 })))
 })
 
-test('what was queued before a subscription was taken away does not come; QoS 2 that has begun is completed', async () => {
+test('messages queued before a subscription was denied are dropped, but a started QoS 2 exchange is completed', async () => {
   const { auth, change } = rules({ alice: ['a', 'b'] })
   const harness = await new Harness({ auth }).start()
   const client = await harness.connect({ ...KEPT, username: 'alice' })

@@ -17,7 +17,7 @@ describe('takeover', () => {
     expect(harness.metric('flockmq_mqtt_connections')).toBe(1)
   })
 
-  test('the newer one waits until the publishes of the older are settled, and no longer', async () => {
+  test('the newer connection waits until the publishes of the older one have finished', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', ...PERSISTENT })
     const older = await harness.connect({ clientId: 'c', ...PERSISTENT })
@@ -39,7 +39,7 @@ describe('takeover', () => {
     expect(older.lines()).toEqual(['disconnect'])
   })
 
-  test('nor longer than a second', async () => {
+  test('the newer connection waits at most one second', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', ...PERSISTENT })
     const older = await harness.connect({ clientId: 'c' })
@@ -53,7 +53,7 @@ describe('takeover', () => {
     await newer.expect('connack')
   })
 
-  test('a failed publish is settled too', async () => {
+  test('a failed publish also counts as finished', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', ...PERSISTENT })
     const older = await harness.connect({ clientId: 'c' })
@@ -67,7 +67,7 @@ describe('takeover', () => {
     await newer.expect('connack')
   })
 
-  test('of three contenders the last one wins, and each waits for the one before', async () => {
+  test('of three connections the last wins, and each waits for the previous one', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', ...PERSISTENT })
     const first = await harness.connect({ clientId: 'c', ...PERSISTENT })
@@ -79,7 +79,7 @@ describe('takeover', () => {
     const third = harness.begin({ clientId: 'c', ...PERSISTENT })
     await harness.settle(50)
     harness.inbox.calls.length = 0
-    // The second one was refused, but the third still waits for what the first one had read.
+    // The second one was refused, but the third still waits for the first one's publishes.
     expect((await second.expect('connack')).reasonCode).toBe(0x88)
     expect(third.lines()).toEqual([])
     harness.inbox.inserts.open()
@@ -90,7 +90,7 @@ describe('takeover', () => {
   })
 })
 
-describe('a client that leaves while it is attached', () => {
+describe('a client that disconnects while its session is being attached', () => {
   for (const stage of ['heads', 'attaches'] as const) {
     test(`leaves nothing behind (${stage})`, async () => {
       const harness = await new Harness().start()
@@ -100,17 +100,17 @@ describe('a client that leaves while it is attached', () => {
       await harness.until(() => harness.inbox[stage].waiting === 1)
       client.transport.close()
       await harness.settle()
-      expect(harness.server.connections).toBe(1) // not given up yet
+      expect(harness.server.connections).toBe(1) // not detached yet
       harness.inbox[stage].open()
       await harness.until(() => harness.server.connections === 0)
       expect(harness.inbox.calls).toEqual(stage === 'heads' ? [] : ['attach c', 'detach c'])
-      // Its place is free: the next one takes nobody over.
+      // The client id is free, so the next connection causes no takeover.
       await harness.connect({ clientId: 'c', ...fields })
       expect(harness.metric('flockmq_mqtt_takeovers_total')).toBe(0)
     })
   }
 
-  test('does not take its place in the registry after all', async () => {
+  test('does not replace the registered connection', async () => {
     const pending: ((allowed: boolean) => void)[] = []
     const publish = () => new Promise<boolean>((resolve) => pending.push(resolve))
     const permissions = { all: false, publish, subscribe: () => true, receive: () => true }
@@ -126,7 +126,7 @@ describe('a client that leaves while it is attached', () => {
     pending[0]!(true)
     await harness.until(() => harness.server.connections === 1)
     expect(harness.inbox.calls).toEqual([])
-    expect(older.closed).toBe(false) // whoever is there stays
+    expect(older.closed).toBe(false) // the existing connection stays
     expect((await harness.begin({ clientId: 'other' }).expect('connack')).reasonCode).toBe(0)
   })
 
@@ -145,7 +145,7 @@ describe('a client that leaves while it is attached', () => {
 })
 
 describe('attachment', () => {
-  test('a will whose payload is not UTF-8 as its format says is refused with 0x99, as a PUBLISH is', async () => {
+  test('a will payload that is declared as UTF-8 but invalid is refused with 0x99, like a PUBLISH', async () => {
     const payload = Buffer.from([0xff])
     const properties = { payloadFormatIndicator: 1 }
     const harness = await new Harness().start()
@@ -168,7 +168,7 @@ describe('attachment', () => {
     expect(harness.metric('flockmq_mqtt_takeovers_total')).toBe(0)
   })
 
-  test('a 3.x client loses its connection instead, and comes again; it is told of as a refusal', async () => {
+  test('a 3.x client is closed without a CONNACK instead, which is reported as a refusal', async () => {
     const harness = await new Harness().start()
     harness.inbox.attachError = new BrokerError('NO_QUORUM', 'no')
     for (const version of [3, 4] as const) {
@@ -180,14 +180,14 @@ describe('attachment', () => {
     expect(harness.metric('flockmq_mqtt_connections_refused_total', { reason: 'unavailable' })).toBe(2)
   })
 
-  test('a client id that the session service keeps for itself is refused with 0x85', async () => {
+  test('a client id that the inbox service reserves is refused with 0x85', async () => {
     const harness = await new Harness().start()
     harness.inbox.attachError = new BrokerError('INVALID_ARGUMENT', 'no')
     const client = harness.begin({ clientId: '\u0001c', ...PERSISTENT })
     expect((await client.expect('connack')).reasonCode).toBe(0x85)
   })
 
-  test('a plain session leaves no trace in the inbox service', async () => {
+  test('a clean session without a will is not stored in the inbox service', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'c' })
     client.transport.close()
@@ -195,7 +195,7 @@ describe('attachment', () => {
     expect(harness.inbox.calls).toEqual([])
   })
 
-  test('a session that another one took at the inbox ends with 0x8E', async () => {
+  test('a connection whose session was taken over in the inbox ends with 0x8E', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'c', ...PERSISTENT })
     harness.inbox.sinks.get('c')!.lost('taken-over')
@@ -204,7 +204,7 @@ describe('attachment', () => {
 })
 
 describe('stop', () => {
-  test('tells version 5 clients, and resolves when every session is given up', async () => {
+  test('sends DISCONNECT to MQTT 5 clients, and resolves when every session is detached', async () => {
     const harness = await new Harness().start()
     const clients = [
       await harness.connect({ clientId: 'a', ...PERSISTENT }),
@@ -215,7 +215,7 @@ describe('stop', () => {
     const attaching = harness.begin({ clientId: 'e', ...PERSISTENT })
     await harness.until(() => harness.inbox.attaches.waiting === 1)
     const silent = harness.open()
-    // One that is leaving already counts as well.
+    // It also waits for a connection that is already closing.
     harness.inbox.detaches.shut()
     const leaving = await harness.connect({ clientId: 'f' })
     clients[0]!.transport.close()
@@ -242,11 +242,11 @@ describe('stop', () => {
     ])
     expect(harness.server.connections).toBe(0)
     expect(harness.open().ended).toBe(true)
-    // Nothing is planned any more.
+    // No timer is left.
     expect(harness.world.step()).toBe(false)
   })
 
-  test('waits no longer than it may for sessions that cannot be given up, and tells all clients', async () => {
+  test('times out if sessions cannot be detached, and still disconnects all clients', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'a', ...PERSISTENT })
     harness.inbox.detaches.shut()
@@ -262,7 +262,7 @@ describe('stop', () => {
   })
 })
 
-test('a client that the balancer sends elsewhere is told where, in words of its version', async () => {
+test('a client that the balancer redirects gets the refusal that its protocol version supports', async () => {
   const redirect = ({ clientId }: { clientId: string }) =>
     clientId === 'stays'
       ? null
@@ -276,7 +276,7 @@ test('a client that the balancer sends elsewhere is told where, in words of its 
   expect(await answerTo('moved')).toEqual([0x9d, 'other:1883'])
   expect(await answerTo('away')).toEqual([0x9c, 'other:1883'])
   expect(await answerTo('lost')).toEqual([0x9c, undefined])
-  // The decoder gives the 3 of MQTT 3.1.1 as 0x88.
+  // The decoder maps return code 3 of MQTT 3.1.1 to 0x88.
   expect(await answerTo('moved', 4)).toEqual([0x88, undefined])
   await harness.begin({ clientId: 'away', version: 4 }).expectClose()
   expect(harness.eventsOf('client.refused').map(({ detail }) => detail.reason)).toEqual(Array(5).fill('redirected'))

@@ -27,7 +27,7 @@ function counting(steps: number, seen: ExtendedAuthRequest[] = []) {
 }
 
 describe('enhanced authentication', () => {
-  test('goes on in AUTH packets until CONNACK, and begins anew on request', async () => {
+  test('continues in AUTH packets until CONNACK, and can be repeated', async () => {
     const seen: ExtendedAuthRequest[] = []
     const harness = await new Harness({ auth: counting(3, seen) }).start()
     const client = harness.begin({ properties: { ...SCRAM, authenticationData: Buffer.from('one') } })
@@ -54,7 +54,7 @@ describe('enhanced authentication', () => {
     ['UNSUBSCRIBE', { type: 'unsubscribe', packetId: 1, filters: ['f'], properties: {} }],
     ['PINGREQ', { type: 'pingreq' }],
     ['PUBACK', { type: 'puback', packetId: 1, reasonCode: 0, properties: {} }],
-  ] as const)('%s has no place in it', async (_name, packet) => {
+  ] as const)('%s is not allowed during it', async (_name, packet) => {
     const harness = await new Harness({ auth: counting(2) }).start()
     const client = harness.begin({ properties: SCRAM })
     await client.expect('auth')
@@ -64,7 +64,7 @@ describe('enhanced authentication', () => {
     expect(client.arrived()).toEqual([])
   })
 
-  test('a client may give it up', async () => {
+  test('a client may abort it', async () => {
     const harness = await new Harness({ auth: counting(2) }).start()
     const client = harness.begin({ properties: SCRAM })
     await client.expect('auth')
@@ -73,13 +73,13 @@ describe('enhanced authentication', () => {
     expect(harness.server.connections).toBe(0)
   })
 
-  test('without a plugin for it there is no method (0x8C)', async () => {
+  test('is refused with 0x8C if no plugin supports it', async () => {
     const harness = await new Harness().start()
     const client = harness.begin({ properties: SCRAM })
     expect((await client.expect('connack')).reasonCode).toBe(0x8c)
   })
 
-  test('data that no packet can hold ends it', async () => {
+  test('fails if its data is too large for a packet', async () => {
     const authenticateExtended = async () => ({ result: 'continue' as const, data: Buffer.alloc(70_000) })
     const harness = await new Harness({ auth: { authenticateExtended } }).start()
     const client = harness.begin({ properties: SCRAM })
@@ -99,7 +99,7 @@ describe('enhanced authentication', () => {
   })
 })
 
-test('where the certificate names the tenant, nobody gets into another one, whatever a token says', async () => {
+test('the tenant in a certificate cannot be overridden by a token', async () => {
   const identity = { ...identityOf(), tenant: 'acme' as never }
   const harness = await new Harness({ auth: { authenticate: () => ({ result: 'accepted', identity }) } }).start()
   const codes = []
@@ -109,7 +109,7 @@ test('where the certificate names the tenant, nobody gets into another one, what
   expect(codes).toEqual([0, 0x87, 0x87, 0])
 })
 
-test('the event of a refusal says the name of its code once', async () => {
+test('the refusal event contains the name of its reason code once', async () => {
   let reason = 'bad user name or password'
   const harness = await new Harness({
     auth: { authenticate: () => ({ result: 'refused', reasonCode: 0x86, reason }) },
@@ -123,8 +123,8 @@ test('the event of a refusal says the name of its code once', async () => {
   ])
 })
 
-describe('while the authentication is awaited', () => {
-  test('nothing is handled, and then everything in its order', async () => {
+describe('while authentication is pending', () => {
+  test('no packet is handled, and afterwards all are handled in order', async () => {
     const pending: (() => void)[] = []
     const result = { result: 'accepted', identity: identityOf() } as const
     const authenticate = () => new Promise<typeof result>((resolve) => pending.push(() => resolve(result)))
@@ -147,7 +147,7 @@ describe('while the authentication is awaited', () => {
     }
   })
 
-  test('what comes in all the same is kept, and handled in its turn', async () => {
+  test('input that still arrives is buffered and handled in order', async () => {
     const pending: (() => void)[] = []
     const result = { result: 'accepted', identity: identityOf() } as const
     const authenticate = () => new Promise<typeof result>((resolve) => pending.push(() => resolve(result)))
@@ -156,7 +156,7 @@ describe('while the authentication is awaited', () => {
     await harness.settle()
     const late = encodePacket({ type: 'pingreq' }, 5)
     client.transport.onData(late)
-    late.fill(0xff) // the transport's buffer is its own again
+    late.fill(0xff) // the transport reuses its buffer
     pending[0]!()
     await client.expect('pingresp')
     expect(client.lines()).toEqual(['connack'])

@@ -3,9 +3,9 @@ import type { Packet } from '../../../src/mqtt/codec/index.ts'
 import { identityOf, subscriptionOf } from '../session/values.ts'
 import { Harness } from './harness.ts'
 
-/** At each bound the client, or the operator, sees the result that the bound has by name. */
+/** Checks that each limit has a specific, visible result for the client or the operator. */
 
-test('whoever does not begin with a CONNECT is closed at the first byte, in silence [MQTT-3.1.0-1]', async () => {
+test('a peer that does not begin with CONNECT is closed at the first byte, without a response [MQTT-3.1.0-1]', async () => {
   const harness = await new Harness().start()
   const browser = harness.open()
   browser.send(Buffer.from('GET / HTTP/1.1\r\n'))
@@ -16,14 +16,14 @@ test('whoever does not begin with a CONNECT is closed at the first byte, in sile
 })
 
 describe('time', () => {
-  test('a connection without CONNECT is closed at the CONNECT timeout, in silence', async () => {
+  test('a connection without CONNECT is closed at the CONNECT timeout, without a response', async () => {
     const harness = await new Harness({ options: { connectTimeoutMs: 10_000 } }).start()
     const silent = harness.open()
     const dripping = harness.open()
     dripping.send(Buffer.from([0x10]))
     await harness.run(9_700)
     expect([silent.ended, dripping.ended]).toEqual([false, false])
-    dripping.send(Buffer.from([0x20])) // a byte now and then earns no time
+    dripping.send(Buffer.from([0x20])) // an occasional byte does not extend the timeout
     await harness.run(600)
     expect([silent.ended, dripping.ended]).toEqual([true, true])
     expect([silent.take(), dripping.take()]).toEqual([[], []])
@@ -31,7 +31,7 @@ describe('time', () => {
     expect(harness.server.connections).toBe(0)
   })
 
-  test('the timeout runs from the accepted socket on', async () => {
+  test('the timeout starts when the socket is accepted', async () => {
     const harness = await new Harness({ options: { connectTimeoutMs: 10_000 } }).start()
     const slow = harness.open({ acceptedAtMs: harness.clock.monotonic() - 9_000 })
     await harness.run(1_300)
@@ -66,14 +66,14 @@ describe('time', () => {
     expect(harness.metric('flockmq_mqtt_keep_alive_timeouts_total')).toBe(2)
   })
 
-  test('one without keep-alive may be silent for ever', async () => {
+  test('a client without keep-alive may stay idle indefinitely', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ keepAliveSeconds: 0 })
     await harness.run(500_000)
     expect(client.closed).toBe(false)
   })
 
-  test('a client that the broker does not read is not silent', async () => {
+  test('keep-alive is not enforced while the broker has paused reads', async () => {
     const pending: ((allowed: boolean) => void)[] = []
     const publish = () => new Promise<boolean>((resolve) => pending.push(resolve))
     const harness = await new Harness({ auth: asynchronous(publish) }).start()
@@ -92,7 +92,7 @@ describe('time', () => {
 })
 
 describe('size', () => {
-  test('a packet over the announced maximum gets 0x95, before its bytes are there', async () => {
+  test('a packet over the announced maximum gets 0x95 before its body has arrived', async () => {
     const harness = await new Harness({ settings: { packetBytesMax: 2000 } }).start()
     const client = await harness.connect()
     client.publish('t', Buffer.alloc(2000 - 6)) // 3 of header, 3 of topic: exactly the maximum without properties
@@ -104,7 +104,7 @@ describe('size', () => {
     expect(harness.metric('flockmq_mqtt_publish_received_total', { qos: '0' })).toBe(1)
   })
 
-  test('the node bounds CONNECT, and what the tenant may allow', async () => {
+  test('the node limit on packet size applies to CONNECT and caps the tenant limit', async () => {
     const harness = await new Harness({ options: { packetBytesMax: 2000 }, settings: { packetBytesMax: 5000 } }).start()
     const large = harness.begin({ username: 'x'.repeat(2000) })
     await large.expectClose()
@@ -126,7 +126,7 @@ describe('size', () => {
     expect((await other.expect('connack')).properties.reasonString).toBe('because '.repeat(20))
   })
 
-  test('a client that takes no CONNACK is closed, and gives its session up', async () => {
+  test('a client whose maximum packet size is too small for CONNACK is closed and detached', async () => {
     const harness = await new Harness().start()
     const properties = { maximumPacketSize: 10, sessionExpiryInterval: 60 }
     const client = harness.begin({ clientId: 'c', cleanStart: false, properties })
@@ -137,7 +137,7 @@ describe('size', () => {
     expect(harness.eventsOf('client.refused')).toMatchObject([{ detail: { reason: 'packet-too-large' } }])
   })
 
-  test('one that takes no SUBACK for so many filters gets 0x95', async () => {
+  test('a client whose maximum packet size is too small for its SUBACK gets 0x95', async () => {
     const harness = await new Harness().start()
     for (const [count, code] of [
       [20, 0],
@@ -151,7 +151,7 @@ describe('size', () => {
     }
   })
 
-  test('what a plugin says is bounded', async () => {
+  test('strings from a plugin are limited in size', async () => {
     const harness = await new Harness({
       auth: { authenticate: () => ({ result: 'refused', reasonCode: 0x86, reason: '😀'.repeat(100_000) }) },
     }).start()
@@ -170,7 +170,7 @@ describe('the first packet', () => {
     ['PUBLISH', [0x30, 4, 0, 1, 0x61, 0x62]],
     ['AUTH', [0xf0, 0]],
     ['nothing known', [0, 0]],
-  ])('is CONNECT: after %s the connection closes in silence [MQTT-3.1.0-1]', async (_name, bytes) => {
+  ])('is CONNECT: after %s the connection closes without a response [MQTT-3.1.0-1]', async (_name, bytes) => {
     const harness = await new Harness().start()
     const transport = harness.open()
     transport.send(Buffer.from(bytes))
@@ -180,7 +180,7 @@ describe('the first packet', () => {
 })
 
 describe('count', () => {
-  test('connections of a tenant: one more gets 0x97, one that takes over is none more', async () => {
+  test('a connection over the tenant quota gets 0x97, but a takeover does not count as an extra one', async () => {
     const harness = await new Harness({ settings: { connectionsMax: 2 } }).start()
     await harness.connect({ clientId: 'a' })
     const b = await harness.connect({ clientId: 'b' })
@@ -194,7 +194,7 @@ describe('count', () => {
     expect((await harness.begin({ clientId: 'c' }).expect('connack')).reasonCode).toBe(0)
   })
 
-  test('also when all come at once', async () => {
+  test('the connection quota also holds for concurrent CONNECTs', async () => {
     const harness = await new Harness({ settings: { connectionsMax: 3 } }).start()
     const clients = Array.from({ length: 10 }, () => harness.begin())
     const codes = await Promise.all(clients.map(async (client) => (await client.expect('connack')).reasonCode))
@@ -202,7 +202,7 @@ describe('count', () => {
     expect(codes.filter((code) => code === 0x97)).toHaveLength(7)
   })
 
-  test('filters of a SUBSCRIBE and of a session: those over the bound get 0x97', async () => {
+  test('filters over the limit per SUBSCRIBE or per session get 0x97', async () => {
     const harness = await new Harness({ settings: { filtersPerSubscribeMax: 3, filtersPerSessionMax: 4 } }).start()
     const client = await harness.connect()
     expect(await subscribeTo(client, ['a', 'b', 'c', 'd'])).toEqual([0, 0, 0, 0x97])
@@ -215,7 +215,7 @@ describe('count', () => {
   test.each([
     ['that ends with its connection', {}],
     ['that stays', { clientId: 'p', cleanStart: false, properties: { sessionExpiryInterval: 60 } }],
-  ])('filters of a session %s: those over the bytes it may have get 0x97', async (_what, options) => {
+  ])('a session %s gets 0x97 for filters over its byte limit', async (_what, options) => {
     const harness = await new Harness({ settings: { filterBytesPerSessionMax: 65_536 } }).start()
     const client = await harness.connect(options)
     const [half, other, rest] = ['a'.repeat(32_768), 'b'.repeat(32_768), `$share/g/${'c'.repeat(32_759)}`]
@@ -227,7 +227,7 @@ describe('count', () => {
     expect(await subscribeTo(client, [rest.slice(0, -2), 'd'])).toEqual([0, 0x97])
   })
 
-  test('a client whose thousand filters are being routed is read on when they are', async () => {
+  test('reads pause while a thousand filters of a client are being routed', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect()
     const packets = Array.from({ length: 6 }, (_, k) => ({
@@ -243,27 +243,24 @@ describe('count', () => {
   test.each([
     ['PUBREL', 'releases', 'pubcomp'],
     ['UNSUBSCRIBE', 'unsubscribes', 'unsuback'],
-  ] as const)(
-    'a thousand %s that its session hears of are taken from a client at a time',
-    async (name, gate, answer) => {
-      const packetOf = (packetId: number): Packet =>
-        name === 'PUBREL'
-          ? { type: 'pubrel', packetId, reasonCode: 0, properties: {} }
-          : { type: 'unsubscribe', packetId, filters: ['f'], properties: {} }
-      const harness = await new Harness().start()
-      const kept = { cleanStart: false, properties: { sessionExpiryInterval: 60 } }
-      const client = await harness.connect({ clientId: 'p', ...kept })
-      harness.inbox[gate].shut()
-      client.send(...upTo(2_500).map(packetOf))
-      await harness.settle()
-      expect([harness.inbox[gate].waiting, client.transport.paused]).toEqual([1_000, true])
-      harness.inbox[gate].open()
-      for (const packetId of upTo(2_500)) expect((await client.expect(answer)).packetId).toBe(packetId)
-      expect(client.transport.paused).toBe(false)
-    },
-  )
+  ] as const)('at most a thousand %s that need storage are pending per client', async (name, gate, answer) => {
+    const packetOf = (packetId: number): Packet =>
+      name === 'PUBREL'
+        ? { type: 'pubrel', packetId, reasonCode: 0, properties: {} }
+        : { type: 'unsubscribe', packetId, filters: ['f'], properties: {} }
+    const harness = await new Harness().start()
+    const kept = { cleanStart: false, properties: { sessionExpiryInterval: 60 } }
+    const client = await harness.connect({ clientId: 'p', ...kept })
+    harness.inbox[gate].shut()
+    client.send(...upTo(2_500).map(packetOf))
+    await harness.settle()
+    expect([harness.inbox[gate].waiting, client.transport.paused]).toEqual([1_000, true])
+    harness.inbox[gate].open()
+    for (const packetId of upTo(2_500)) expect((await client.expect(answer)).packetId).toBe(packetId)
+    expect(client.transport.paused).toBe(false)
+  })
 
-  test('nobody is asked whether a client may subscribe to filters beyond the bound', async () => {
+  test('filters over the limit are not sent to the authorizer', async () => {
     const asked: string[] = []
     const permissions = {
       ...{ all: false, publish: () => true, receive: () => true },
@@ -278,37 +275,34 @@ describe('count', () => {
     expect(asked).toEqual(['a', 'b'])
   })
 
-  test.each([1, 2] as const)(
-    'publishes under way: those beyond the receive maximum are read later (QoS %i)',
-    async (qos) => {
-      const harness = await new Harness({ settings: { receiveMaximum: 4 } }).start()
-      await persistentSubscriber(harness, 't')
-      const client = await harness.connect()
-      harness.inbox.inserts.shut()
-      for (let i = 0; i < 10; i++) client.publish('t', `${i}`, { qos })
-      await harness.settle()
-      expect([harness.inbox.inserts.waiting, client.closed, client.transport.paused]).toEqual([4, false, true])
-      harness.inbox.inserts.open()
-      if (qos === 1) {
-        for (let i = 0; i < 10; i++) await client.expect('puback')
-        expect(harness.inbox.inserted.map(({ message }) => `${message.payload}`).join('')).toBe('0123456789')
-        return
-      }
-      // From PUBREC on they wait for the client.
-      expect(await client.expectDisconnect()).toBe(0x93)
-      expect(harness.inbox.inserted).toHaveLength(4)
-      expect(harness.eventsOf('client.disconnected')[0]!.detail.reason).toBe('receive-maximum')
-    },
-  )
+  test.each([1, 2] as const)('reads pause when pending publishes reach the receive maximum (QoS %i)', async (qos) => {
+    const harness = await new Harness({ settings: { receiveMaximum: 4 } }).start()
+    await persistentSubscriber(harness, 't')
+    const client = await harness.connect()
+    harness.inbox.inserts.shut()
+    for (let i = 0; i < 10; i++) client.publish('t', `${i}`, { qos })
+    await harness.settle()
+    expect([harness.inbox.inserts.waiting, client.closed, client.transport.paused]).toEqual([4, false, true])
+    harness.inbox.inserts.open()
+    if (qos === 1) {
+      for (let i = 0; i < 10; i++) await client.expect('puback')
+      expect(harness.inbox.inserted.map(({ message }) => `${message.payload}`).join('')).toBe('0123456789')
+      return
+    }
+    // After PUBREC they wait for the client, not for the broker.
+    expect(await client.expectDisconnect()).toBe(0x93)
+    expect(harness.inbox.inserted).toHaveLength(4)
+    expect(harness.eventsOf('client.disconnected')[0]!.detail.reason).toBe('receive-maximum')
+  })
 
-  test('QoS 2 counts until PUBREL, and PUBREL makes room', async () => {
+  test('a QoS 2 publish counts as in flight until PUBREL', async () => {
     const harness = await new Harness({ settings: { receiveMaximum: 2 } }).start()
     const client = await harness.connect()
     const first = client.publish('t', 'x', { qos: 2 })
     client.publish('t', 'x', { qos: 2 })
     await client.expect('pubrec')
     await client.expect('pubrec')
-    client.publish('t', 'x', { qos: 2, packetId: first, dup: true }) // a repetition is none more
+    client.publish('t', 'x', { qos: 2, packetId: first, dup: true }) // a retransmission does not count again
     await client.expect('pubrec')
     client.ack('pubrel', first)
     await client.expect('pubcomp')
@@ -318,7 +312,7 @@ describe('count', () => {
     expect(await client.expectDisconnect()).toBe(0x93)
   })
 
-  test('answers that wait behind a slow one count, so that they cannot pile up', async () => {
+  test('acknowledgements queued behind a slow one count as in flight', async () => {
     const harness = await new Harness({ settings: { receiveMaximum: 5 } }).start()
     await persistentSubscriber(harness, 'slow')
     const client = await harness.connect()
@@ -333,7 +327,7 @@ describe('count', () => {
     await client.expect('puback')
   })
 
-  test('so do publishes whose permission comes late', async () => {
+  test('publishes with asynchronous authorization count as in flight', async () => {
     const harness = await new Harness({ settings: { receiveMaximum: 3 }, auth: asynchronous(async () => true) }).start()
     await persistentSubscriber(harness, 't')
     const client = await harness.connect()
@@ -348,7 +342,7 @@ describe('retained messages of QoS 0', () => {
   test.each([
     [10, 1_000],
     [64 * 1024, 16],
-  ])('of %i bytes are read no faster than they are stored: %i are under way', async (bytes, underWay) => {
+  ])('of %i bytes are read no faster than they are stored: %i are in flight', async (bytes, underWay) => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('#', 0)
     const client = await harness.connect()
@@ -370,12 +364,12 @@ describe('retained messages of QoS 0', () => {
   })
 })
 
-describe('messages for queues, whose publisher waits for nothing', () => {
+describe('queued messages whose publisher does not wait for storage', () => {
   test.each([
     [{ durability: 'none' }, 1, 1_000],
     [{ queueQos0: true }, 0, 1_000],
     [{ queueQos0: false }, 0, 3_000],
-  ] as const)('with %j at QoS %i: %i of 3,000 are under way', async (settings, qos, underWay) => {
+  ] as const)('with %j at QoS %i: %i of 3,000 are in flight', async (settings, qos, underWay) => {
     const harness = await new Harness({ settings }).start()
     await persistentSubscriber(harness, 't')
     const client = await harness.connect({ version: 4 })
@@ -391,7 +385,7 @@ describe('messages for queues, whose publisher waits for nothing', () => {
 })
 
 describe('3.x flow control', () => {
-  test('a client with too many publishes under way is read no further, and then read on', async () => {
+  test('reads pause while a client has too many publishes in flight, and then resume', async () => {
     const harness = await new Harness({ options: { inFlight3Max: 8 } }).start()
     await persistentSubscriber(harness, 't')
     const client = await harness.connect({ version: 4 })
@@ -406,7 +400,7 @@ describe('3.x flow control', () => {
     expect(transport.unreadBytes).toBeGreaterThan(0)
     for (let i = 0; i < 4; i++) harness.inbox.inserts.one()
     await harness.settle()
-    expect(transport.pauses - pausesBefore).toBe(1) // it rests until half of them are answered
+    expect(transport.pauses - pausesBefore).toBe(1) // reads stay paused until half of them are acknowledged
     harness.inbox.inserts.one()
     await harness.settle()
     expect(harness.inbox.inserts.waiting).toBe(8)
@@ -417,7 +411,7 @@ describe('3.x flow control', () => {
     expect(transport.paused).toBe(false)
   })
 
-  test('large publishes under way hold it up by their bytes, and never a single one', async () => {
+  test('large publishes pause reads by their total size, but a single one never does', async () => {
     const harness = await new Harness({ options: { inFlightBytesMax: 1000 } }).start()
     await persistentSubscriber(harness, 't')
     const client = await harness.connect({ version: 4 })
@@ -437,7 +431,7 @@ describe('3.x flow control', () => {
     expect(client.transport.paused).toBe(false)
   })
 
-  test('one whose publish failed is closed without an answer', async () => {
+  test('a client whose publish failed is closed without an acknowledgement', async () => {
     const harness = await new Harness().start()
     await persistentSubscriber(harness, 't')
     const client = await harness.connect({ version: 4 })
@@ -469,7 +463,7 @@ describe('flapping', () => {
     expect((await harness.begin({ clientId: 'flap' }).expect('connack')).reasonCode).toBe(0)
   })
 
-  test('one that says goodbye is not', async () => {
+  test('a client that disconnects cleanly is not banned', async () => {
     const flapping = { enabled: true, disconnectsMax: 2, windowSeconds: 60, banSeconds: 100, clientsMax: 100 }
     const harness = await new Harness({ options: { flapping } }).start()
     for (let i = 0; i < 5; i++) {

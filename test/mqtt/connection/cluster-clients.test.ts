@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { ClaimedConnection, ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
 import { Harness } from './harness.ts'
 
-/** The other nodes' connections, as a test wants them. */
+/** A cluster-wide client registry that the test controls. */
 class FakeClients implements ClusterClients {
   readonly said: string[] = []
   readonly claims: { who: ClaimedConnection; time: number; answer: (granted: boolean) => void }[] = []
@@ -41,7 +41,7 @@ test('CONNACK waits until the cluster knows of no other connection', async () =>
   expect(clients.said).toEqual(['claim default c', 'release'])
 })
 
-test('it is refused where a later connection took the place meanwhile', async () => {
+test('a CONNECT is refused if a later connection has won meanwhile', async () => {
   const { clients, harness } = await setup()
   const client = harness.begin({ clientId: 'c' })
   await harness.settle()
@@ -52,7 +52,7 @@ test('it is refused where a later connection took the place meanwhile', async ()
   expect(harness.server.connections).toBe(0)
 })
 
-test('a connection that is taken over gets 0x8E, and is released when it has given its session up', async () => {
+test('a connection that is taken over gets 0x8E, and its claim is released after it has detached', async () => {
   const { clients, harness } = await setup()
   const persistent = { clientId: 'c', cleanStart: false, properties: { sessionExpiryInterval: 60 } }
   const client = harness.begin(persistent)
@@ -65,7 +65,7 @@ test('a connection that is taken over gets 0x8E, and is released when it has giv
   expect([harness.inbox.calls, clients.said]).toEqual([['detach c'], ['claim default c', 'release']])
 })
 
-test('a second CONNECT here does not wait for the claim of the first; its own is later', async () => {
+test('a second local CONNECT does not wait for the claim of the first, and has a later timestamp', async () => {
   const { clients, harness } = await setup()
   const first = harness.begin({ clientId: 'c' })
   await harness.settle()
@@ -88,7 +88,7 @@ test('a client that leaves meanwhile leaves nothing behind', async () => {
   expect(harness.server.connections).toBe(0)
 })
 
-test('one that leaves while it gets its session keeps its next CONNECT, elsewhere, no longer than that takes', async () => {
+test('a client that leaves while attaching releases its claim as soon as the attachment finishes', async () => {
   const { clients, harness } = await setup()
   const persistent = { clientId: 'c', cleanStart: false, properties: { sessionExpiryInterval: 60 } }
   harness.inbox.attaches.shut()

@@ -24,7 +24,7 @@ function setup() {
   return { it, pass, leftovers: new Leftovers(inbox as unknown as Inbox, clock) }
 }
 
-test('a session that a client went on without is taken away, as soon as it can be told', async () => {
+test('the old session of a Clean Start client is deleted once its range is available', async () => {
   const { it, pass, leftovers } = setup()
   it.head = { incarnation: 7, connection: null, detachedAtMs: START_MS - 1 }
   it.fails = true
@@ -40,10 +40,10 @@ test('a session that a client went on without is taken away, as soon as it can b
 })
 
 test.each([
-  ['that somebody has', { incarnation: 7, connection: 'x', detachedAtMs: null }],
+  ['that is attached', { incarnation: 7, connection: 'x', detachedAtMs: null }],
   ['that the client has come back to since', { incarnation: 7, connection: null, detachedAtMs: START_MS + 1 }],
-  ['that is none', null],
-])('one %s stays', async (_what, head) => {
+  ['that does not exist', null],
+])('a session %s is not deleted', async (_what, head) => {
   const { it, pass, leftovers } = setup()
   it.head = head
   leftovers.note(key)

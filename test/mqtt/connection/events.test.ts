@@ -3,8 +3,8 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import { identityOf } from '../session/values.ts'
 import { Harness } from './harness.ts'
 
-/** Type and detail of what was told since the last call, in order, of one client each. */
-function tale(harness: Harness): string[] {
+/** Returns the events since the last call, in order, as one line each. */
+function eventLines(harness: Harness): string[] {
   return harness.events.splice(0).map(({ type, clientId, detail }) => {
     const { topic, filter, qos, receivers, reason, packetId } = detail
     const words = [topic ?? filter, qos === undefined ? undefined : `q${qos}`, reason]
@@ -14,19 +14,19 @@ function tale(harness: Harness): string[] {
   })
 }
 
-test('what becomes of a message is told step by step, while somebody listens', async () => {
+test('each step of a message emits an event if per-message events are enabled', async () => {
   const harness = await new Harness({ eachMessage: true }).start()
   const subscriber = await harness.subscriber('a', 2, { clientId: 's' })
   const publisher = await harness.connect({ clientId: 'p' })
-  tale(harness)
+  eventLines(harness)
   publisher.publish('a', 'x')
   await subscriber.expect('publish')
-  expect(tale(harness)).toEqual(['s deliver.sent a q0', 'p publish.routed a q0 to=1'])
+  expect(eventLines(harness)).toEqual(['s deliver.sent a q0', 'p publish.routed a q0 to=1'])
   publisher.publish('a', 'x', { qos: 1 })
   await publisher.expect('puback')
   subscriber.ack('puback', (await subscriber.expect('publish')).packetId)
   await harness.settle()
-  expect(tale(harness)).toEqual([
+  expect(eventLines(harness)).toEqual([
     's deliver.sent a q1 id',
     'p publish.routed a q1 to=1',
     'p publish.acknowledged a q1 to=1',
@@ -40,12 +40,12 @@ test('what becomes of a message is told step by step, while somebody listens', a
   await subscriber.expect('pubrel')
   subscriber.ack('pubcomp', packetId)
   await harness.settle()
-  expect(tale(harness).filter((line) => line.startsWith('s '))).toEqual([
+  expect(eventLines(harness).filter((line) => line.startsWith('s '))).toEqual([
     ...['s deliver.sent a q2 id', 's deliver.received id', 's deliver.acknowledged id'],
   ])
 })
 
-test('what becomes of a client and its subscriptions is told', async () => {
+test('connecting, subscribing and disconnecting emit events', async () => {
   const harness = await new Harness({ auth: { authenticate: onlyNews } }).start()
   const client = await harness.connect({ clientId: 'c' })
   const subscriptions = ['news', 'secret'].map((filter) => ({ ...subscription, filter }))
@@ -55,7 +55,7 @@ test('what becomes of a client and its subscriptions is told', async () => {
   await client.expect('unsuback')
   client.send({ type: 'disconnect', reasonCode: 0, properties: {} })
   await client.expectClose()
-  expect(tale(harness).filter((line) => !line.includes('retain'))).toEqual([
+  expect(eventLines(harness).filter((line) => !line.includes('retain'))).toEqual([
     ...['c session.started', 'c client.connected'],
     ...['c subscribe.acknowledged news q1', 'c subscribe.denied secret q1', 'c unsubscribe.acknowledged news'],
     ...['c client.disconnected by-client', 'c session.stopped disconnected'],
@@ -64,32 +64,32 @@ test('what becomes of a client and its subscriptions is told', async () => {
 
 const STORED = { clientId: 's', cleanStart: false, properties: { sessionExpiryInterval: 60 } }
 
-test('a client that comes back, and one that shows again who it is, are told of', async () => {
+test('resuming a session and re-authenticating emit events', async () => {
   const authenticateExtended = async () => ({ result: 'accepted', identity: identityOf(), data: null }) as const
   const harness = await new Harness({ auth: { authenticateExtended } }).start()
   await harness.connect(STORED)
   const properties = { authenticationMethod: 'token' }
   const client = await harness.connect({ ...STORED, properties: { ...STORED.properties, ...properties } })
   expect(harness.eventsOf('session.resumed')).toMatchObject([{ clientId: 's', detail: { expirySeconds: 60 } }])
-  tale(harness)
+  eventLines(harness)
   client.send({ type: 'auth', reasonCode: 0x19, properties })
   await client.expect('auth')
-  expect(tale(harness)).toEqual(['s client.authenticated-again'])
+  expect(eventLines(harness)).toEqual(['s client.authenticated-again'])
 })
 
-test('a subscription that cannot be made, and a message that its subscriber refuses, are told of', async () => {
+test('a failed subscription and a message refused by its subscriber emit events', async () => {
   const harness = await new Harness({ settings: { wildcardSubscriptionEnabled: false } }).start()
   const client = await harness.subscriber('a', 1, { clientId: 'c', version: 5 })
   const old = await harness.connect({ clientId: 'o', version: 4 })
-  tale(harness)
+  eventLines(harness)
   await old.subscribe('a/#', 1)
   old.publish('a', 'x', { qos: 1 })
   client.ack('puback', (await client.expect('publish')).packetId, 0x80)
   await harness.settle()
-  expect(tale(harness)).toEqual(['o subscribe.failed a/# q1 unsupported', 'c deliver.refused id'])
+  expect(eventLines(harness)).toEqual(['o subscribe.failed a/# q1 unsupported', 'c deliver.refused id'])
 })
 
-test('a publisher that is gone before its answer is told of', async () => {
+test('a publisher that disconnects before its acknowledgement emits an event', async () => {
   const harness = await new Harness({ eachMessage: true }).start()
   await harness.subscriber('a', 1, STORED)
   const publisher = await harness.connect({ clientId: 'p' })
@@ -99,32 +99,32 @@ test('a publisher that is gone before its answer is told of', async () => {
   publisher.transport.close(new Error('reset'))
   harness.inbox.inserts.open()
   await harness.settle()
-  expect(tale(harness).filter((line) => line.startsWith('p publish.'))).toEqual([
+  expect(eventLines(harness).filter((line) => line.startsWith('p publish.'))).toEqual([
     ...['p publish.routed a q1 to=1', 'p publish.acknowledgement-lost a q1 to=1'],
   ])
 })
 
-test('a message that reaches no queue is told of, also where nobody listens to each message', async () => {
+test('a message that cannot be queued emits an event, even without per-message events', async () => {
   const harness = await new Harness().start()
   await harness.subscriber('a', 1, STORED)
   const publisher = await harness.connect({ clientId: 'p' })
-  tale(harness)
+  eventLines(harness)
   harness.inbox.insertError = new BrokerError('NO_QUORUM', 'No majority')
   publisher.publish('a', 'x')
   await harness.settle()
-  expect(tale(harness)).toEqual(['p deliver.failed a q0 unavailable', 'p message.dropped a q0 unavailable'])
+  expect(eventLines(harness)).toEqual(['p deliver.failed a q0 unavailable', 'p message.dropped a q0 unavailable'])
   publisher.publish('a', 'x', { qos: 1 })
   await harness.settle()
-  expect(tale(harness)).toEqual(['p publish.failed a q1 unavailable', 'p deliver.failed a q1 unavailable'])
+  expect(eventLines(harness)).toEqual(['p publish.failed a q1 unavailable', 'p deliver.failed a q1 unavailable'])
 })
 
-test('what a client retains and clears is told', async () => {
+test('setting and clearing a retained message emit events', async () => {
   const harness = await new Harness().start()
   const publisher = await harness.connect({ clientId: 'p' })
-  tale(harness)
+  eventLines(harness)
   for (const payload of ['x', '']) publisher.publish('a', payload, { retain: true })
   await harness.settle()
-  expect(tale(harness)).toEqual(['p retain.stored a', 'p retain.cleared a'])
+  expect(eventLines(harness)).toEqual(['p retain.stored a', 'p retain.cleared a'])
 })
 
 const subscription = { qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 0 } as const

@@ -22,13 +22,13 @@ import type { Retain, RetainPage, RetainPageRequest, RetainSetOptions } from '..
 interface FakeSession {
   incarnation: number
   connection: string | null
-  /** Of its last connection. */
+  /** The user of its last connection. */
   user: string
   expirySeconds: number
   subscriptions: Map<string, InboxSubscription>
 }
 
-/** Calls that wait while a gate is shut. */
+/** Blocks calls while it is shut. */
 export class Gate {
   #waiting: (() => void)[] | null = null
 
@@ -42,7 +42,7 @@ export class Gate {
     for (const go of waiting) go()
   }
 
-  /** Lets the one through that has waited longest. */
+  /** Releases the call that has waited longest. */
   one(): void {
     this.#waiting?.shift()?.()
   }
@@ -65,7 +65,7 @@ export class Gate {
   }
 }
 
-/** The inbox service as one map: sessions and routes, no queues. What it answers can be held back, or fail. */
+/** An in-memory inbox service with sessions but no queues. Its responses can be delayed or made to fail. */
 export class FakeInbox implements Inbox {
   readonly sessions = new Map<string, FakeSession>()
   readonly heads = new Gate()
@@ -78,9 +78,9 @@ export class FakeInbox implements Inbox {
   /** Every call in its order: `attach c1`, `detach c1`, `insert t/1`, ... */
   readonly calls: string[] = []
   readonly inserted: Insert[] = []
-  /** Of QoS 2 publishes that came with DUP; null for the others. */
+  /** The digests of QoS 2 publishes that had DUP set, and null for the others. */
   readonly digests: (number | null)[] = []
-  /** Wills that were withdrawn, by client id. */
+  /** The client ids whose wills were discarded. */
   readonly discarded: string[] = []
   /** By inbox, or by inbox and group: `c1`, `c1 g`. */
   readonly sinks = new Map<string, FeedSink>()
@@ -90,7 +90,7 @@ export class FakeInbox implements Inbox {
   /** Feeds that were closed. */
   readonly closed: string[] = []
   filtersMax = Number.POSITIVE_INFINITY
-  /** Whether anybody is there for a group's own inbox. */
+  /** Whether a group's inbox has an online member. */
   online = false
   joinError: Error | null = null
   insertError: Error | null = null
@@ -101,7 +101,7 @@ export class FakeInbox implements Inbox {
   leaseError: Error | null = null
   headError: Error | null = null
   readonly lease = { untilMs: Number.POSITIVE_INFINITY, look: (_nowMs: number) => {} }
-  /** A session ended with its connection: its routes go. */
+  /** Called when a session ends with its connection, to remove its routes. */
   ended: (key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]) => void = () => {}
   #incarnation = 0
   #number = 0
@@ -257,7 +257,7 @@ export class FakeInbox implements Inbox {
 
   start(): void {}
 
-  /** Nobody waits for a lease; where there is none, nobody gets in. */
+  /** Never waits for a lease: it fails immediately if there is none. */
   async ready(): Promise<void> {
     if (this.leaseError !== null) throw this.leaseError
   }
@@ -286,9 +286,9 @@ export class FakeRetain implements Retain {
   readonly pages = new Gate()
   setError: Error | null = null
   matchError: Error | null = null
-  /** Of the last {@link set}. */
+  /** The options of the last {@link set}. */
   lastOptions: RetainSetOptions | null = null
-  /** Asked for so far. */
+  /** Number of pages requested so far. */
   pagesAsked = 0
 
   async set(_tenant: TenantId, message: Message, options: RetainSetOptions) {

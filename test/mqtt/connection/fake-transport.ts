@@ -8,7 +8,9 @@ import {
 } from '../../../src/mqtt/codec/index.ts'
 import type { Transport } from '../../../src/mqtt/listener/index.ts'
 
-/** What all sockets read into: whoever keeps bytes of it without a copy finds them overwritten. */
+/**
+ * The read buffer that all fake sockets share. It is overwritten, which exposes code that keeps input without copying.
+ */
 const shared = Buffer.alloc(1 << 20)
 
 interface Unsent {
@@ -18,8 +20,8 @@ interface Unsent {
 }
 
 /**
- * A client's end and its socket in memory. It keeps what the broker wrote and, while it is `stuck`, the very buffers:
- * bytes that change before they are sent fail the test.
+ * An in-memory socket and its client end. It records what the broker writes. While `stuck`, it keeps the original
+ * buffers and fails the test if they change before they are sent.
  */
 export class FakeTransport implements Transport {
   onData: (buffer: Buffer) => void = () => {}
@@ -89,7 +91,7 @@ export class FakeTransport implements Transport {
 
   // --- the client's side
 
-  /** Sends bytes: at once where the broker reads, else when it reads again. */
+  /** Sends bytes to the broker. They are held back while its reads are paused. */
   send(bytes: Uint8Array): void {
     this.#unread.push(Buffer.from(bytes))
     this.#feed()
@@ -100,7 +102,7 @@ export class FakeTransport implements Transport {
     return this.#unread.reduce((sum, { length }) => sum + length, 0)
   }
 
-  /** Reads again after `stuck`. `quiet`: the backlog was so small that the socket does not tell. */
+  /** Resumes reading after `stuck`. With `quiet` there is no drain event, as with a small backlog. */
   drain(quiet = false): void {
     this.stuck = false
     for (const { buffer, copy } of this.#unsent) {

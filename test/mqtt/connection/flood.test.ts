@@ -33,7 +33,7 @@ function anyConnect(random: Random): Buffer {
   )
 }
 
-/** What a client that was accepted does before it breaks. */
+/** Valid packets that an accepted client sends before it misbehaves. */
 function anyLife(random: Random): Buffer {
   const subscriptions = [subscriptionOf(`f/${random.below(20)}`, { qos: 1 })]
   const publish = {
@@ -49,12 +49,12 @@ function anyLife(random: Random): Buffer {
   ])
 }
 
-/** One bad client, from its accepted socket to what it has sent last. */
+/** Opens one connection and misbehaves on it in a random way. */
 function misbehave(harness: Harness, random: Random): FakeTransport {
   const transport = harness.open()
   const connect = anyConnect(random)
   switch (random.below(9)) {
-    case 0: // never says a word
+    case 0: // sends nothing
       break
     case 1: // half a CONNECT
       transport.send(connect.subarray(0, 1 + random.below(connect.length - 1)))
@@ -85,12 +85,12 @@ function misbehave(harness: Harness, random: Random): FakeTransport {
   return transport
 }
 
-/** `count` bad clients; all of them are gone when it resolves. */
+/** Runs `count` misbehaving clients, and resolves when all are disconnected. */
 async function flood(harness: Harness, random: Random, count: number, witnesses: WeakRef<object>[]): Promise<void> {
   for (let done = 0; done < count; done += 1000) {
     const transports = Array.from({ length: 1000 }, () => misbehave(harness, random))
     await harness.settle()
-    // Half of them go away by themselves, some with a reset; the rest must be sent away.
+    // Half of them disconnect, some with a reset. The broker must close the rest.
     for (const transport of transports) {
       if (random.below(2) === 0) transport.close(random.below(2) === 0 ? new Error('reset') : null)
     }
@@ -120,7 +120,7 @@ test('twenty thousand bad clients leave nothing behind', async () => {
   expect(harness.table.subscriptions).toBe(1)
   expect(harness.dist.stats().routes).toBe(1 + routesOfSessions(harness))
   expect(witnesses.filter((witness) => witness.deref() !== undefined)).toEqual([])
-  // For each of them: a connection takes dozens, and thousands of bytes.
+  // Measured per client. A leaked connection would be dozens of objects and thousands of bytes.
   expect((after.objects - before.objects) / 16_000).toBeLessThan(0.1)
   expect((after.bytes - before.bytes) / 16_000).toBeLessThan(100)
   const publisher = await harness.connect({ clientId: 'publisher' })
@@ -129,7 +129,7 @@ test('twenty thousand bad clients leave nothing behind', async () => {
   expect(survivor.payloads()).toEqual(['still'])
 }, 60_000)
 
-/** Sessions that are kept have their routes; nobody else has one. */
+/** Counts the routes of persistent sessions, which are the only ones that may remain. */
 function routesOfSessions(harness: Harness): number {
   return [...harness.inbox.sessions.values()].reduce((sum, { subscriptions }) => sum + subscriptions.size, 0)
 }
@@ -141,7 +141,7 @@ async function heapOf(harness: Harness): Promise<{ objects: number; bytes: numbe
   collectGarbage()
   const objects = queryObjects(Object, { format: 'count' })
   const { heapUsed, external } = process.memoryUsage()
-  // What V8 compiles meanwhile is not theirs.
+  // Exclude the code that V8 compiles meanwhile.
   const { code_and_metadata_size: code, bytecode_and_metadata_size: bytecode } = getHeapCodeStatistics()
   return { objects, bytes: heapUsed + external - code - bytecode }
 }

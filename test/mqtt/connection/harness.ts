@@ -58,13 +58,13 @@ export interface HarnessOptions {
   balancer?: BalancerPlugin
   userProperties?: UserPropertiesPlugin
   throttle?: ThrottlePlugin
-  /** Hear of what each message causes too. */
+  /** Also records per-message events. */
   eachMessage?: boolean
 }
 
 /**
- * A whole front end in memory: real connections, sessions, routing and `dist` on a real store; clients whose sockets
- * are arrays; doubles for `inbox` and `retain`; a virtual clock, so that no test waits.
+ * A complete MQTT server in memory. Connections, sessions, routing and `dist` are real. Sockets, `inbox` and `retain`
+ * are fakes, and the clock is virtual, so no test waits.
  */
 export class Harness {
   readonly world = new World({ seed: 1 })
@@ -87,7 +87,7 @@ export class Harness {
     const { others, clients, throttle, userProperties, eachMessage } = given
     const { clock, bus } = this
     const log = silentLogger
-    // What each message causes takes another way through the front end: only where a test asks for it.
+    // Per-message events switch the server to a slower code path, so they are enabled only on request.
     const rare = Object.entries(EVENTS).filter(([, spec]) => !('perMessage' in spec))
     const types = eachMessage ? null : rare.map(([type]) => type)
     bus.add({ name: 'test', types, report: (event) => void this.events.push(event) })
@@ -138,7 +138,7 @@ export class Harness {
     )
   }
 
-  /** Starts the ticks; time begins after 0, as it does for a process. */
+  /** Starts the server's ticks. The clock starts above 0, as it does in a real process. */
   async start(): Promise<this> {
     await this.world.run(1000)
     await this.server.start()
@@ -184,7 +184,7 @@ export class Harness {
     return client
   }
 
-  /** Lets turns of the event loop pass, not time, until `condition` holds. */
+  /** Runs event loop turns, without advancing the clock, until `condition` holds. */
   async until(condition: () => boolean, turns = 500): Promise<void> {
     for (let turn = 0; turn < turns; turn++) {
       if (condition()) return
@@ -193,7 +193,7 @@ export class Harness {
     throw new Error('The condition does not hold')
   }
 
-  /** Lets everything happen that needs no time. */
+  /** Runs pending work without advancing the clock. */
   async settle(turns = 10): Promise<void> {
     for (let turn = 0; turn < turns; turn++) await new Promise<void>((resolve) => setImmediate(resolve))
   }
@@ -202,12 +202,12 @@ export class Harness {
     return this.world.run(ms)
   }
 
-  /** Events of a type, as `reason` and what else `pick` names. */
+  /** Returns the recorded events of one type. */
   eventsOf(type: string): BrokerEvent[] {
     return this.events.filter((event) => event.type === type)
   }
 
-  /** One of the front end's figures. */
+  /** Returns the value of one metric. */
   metric(name: string, labels: Record<string, string> = {}): number {
     let found = Number.NaN
     const note = (metric: string, _help: string, value: number, given: Readonly<Record<string, string>> = {}) => {
@@ -224,7 +224,7 @@ export class Harness {
   }
 }
 
-/** A client that speaks in packets. */
+/** A test client that sends and receives decoded packets. */
 export class Client {
   id = ''
   readonly transport: FakeTransport
@@ -249,13 +249,13 @@ export class Client {
     this.transport.send(Buffer.concat(packets.map((packet) => encodePacket(packet, this.version))))
   }
 
-  /** Everything that arrived and was not expected yet. */
+  /** Returns the received packets that no `expect` has consumed. */
   arrived(): Packet[] {
     this.#inbox.push(...this.transport.take())
     return this.#inbox
   }
 
-  /** The next packet of a type; those before it stay. */
+  /** Consumes the next packet of a type, and leaves earlier packets of other types. */
   async expect<Type extends Packet['type']>(type: Type): Promise<Packet & { type: Type }> {
     const find = () => this.arrived().findIndex((packet) => packet.type === type)
     await this.#harness.until(() => find() >= 0).catch(() => this.#missing(type))
@@ -309,7 +309,7 @@ export class Client {
     return this.arrived().map((packet) => ('packetId' in packet ? `${packet.type} ${packet.packetId}` : packet.type))
   }
 
-  /** Payloads of the PUBLISH packets that arrived; they are taken. */
+  /** Consumes the received PUBLISH packets and returns their payloads. */
   payloads(): string[] {
     const publishes = this.arrived().filter((packet) => packet.type === 'publish')
     this.#inbox = this.#inbox.filter((packet) => packet.type !== 'publish')

@@ -8,7 +8,7 @@ import { Harness } from './harness.ts'
 const UTF8 = { payloadFormatIndicator: 1 }
 
 describe('payload format', () => {
-  test('a payload that says it is UTF-8 may hold U+0000', async () => {
+  test('a payload declared as UTF-8 may contain U+0000', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')
     const publisher = await harness.connect()
@@ -28,7 +28,7 @@ describe('payload format', () => {
       const publisher = await harness.connect()
       publisher.publish('t', Buffer.from(bytes), { properties: UTF8, qos: 1 })
       expect((await publisher.expect('puback')).reasonCode).toBe(0x99)
-      publisher.publish('t', Buffer.from(bytes), { qos: 1 }) // without the claim they are bytes
+      publisher.publish('t', Buffer.from(bytes), { qos: 1 }) // without the indicator, any bytes are valid
       expect((await publisher.expect('puback')).reasonCode).toBe(0)
       publisher.publish('t', Buffer.from(bytes), { properties: UTF8 })
       expect(await publisher.expectDisconnect()).toBe(0x99)
@@ -36,7 +36,7 @@ describe('payload format', () => {
     },
   )
 
-  test('only its own bytes are looked at', async () => {
+  test('validation covers only the payload bytes', async () => {
     const harness = await new Harness().start()
     const publisher = await harness.connect()
     const packets = [Buffer.from([0xff]), Buffer.from('fine'), Buffer.from([0xff])].map((payload, i) =>
@@ -53,7 +53,7 @@ describe('payload format', () => {
     expect(publisher.arrived().map((packet) => 'reasonCode' in packet && packet.reasonCode)).toEqual([0x10, 0x10, 0x10])
   })
 
-  test('a tenant may do without', async () => {
+  test('a tenant may disable validation', async () => {
     const harness = await new Harness({ settings: { payloadFormatValidation: false } }).start()
     const publisher = await harness.connect()
     publisher.publish('t', Buffer.from([0xff]), { properties: UTF8, qos: 1 })
@@ -62,7 +62,7 @@ describe('payload format', () => {
 })
 
 describe('publishes', () => {
-  test('of one read that go the same way arrive as they came, between others', async () => {
+  test('from one read arrive unchanged and in order among other packets', async () => {
     const harness = await new Harness().start()
     const subscribers = [
       await harness.subscriber('a', 2),
@@ -88,7 +88,7 @@ describe('publishes', () => {
       })
       packets.splice(200, 0, encodePacket({ type: 'pingreq' }, version))
       const bytes = Buffer.concat(packets)
-      // Cut anywhere, the stream is the same.
+      // The result is the same however the stream is split.
       for (let at = 0; at < bytes.length; at += 777) publisher.transport.send(bytes.subarray(at, at + 777))
       await harness.settle()
       for (const [k, subscriber] of subscribers.entries()) {
@@ -102,7 +102,7 @@ describe('publishes', () => {
     }
   })
 
-  test('that may not pass are left out of the middle of a read', async () => {
+  test('that must be dropped are removed from the middle of a read', async () => {
     const permissions = {
       all: false,
       publish: (topic: string) => topic !== 'no',
@@ -130,7 +130,7 @@ describe('publishes', () => {
     expect(drops).toEqual([`${publisher.id} not-authorized`, `${small.id} too-large`])
   })
 
-  test('are sent before what comes after them in the same read', async () => {
+  test('are delivered before later packets of the same read are handled', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('t')
     client.send(client.publishOf('t', 'x'), { type: 'pingreq' }, client.publishOf('t', 'y'))
@@ -138,7 +138,7 @@ describe('publishes', () => {
     expect(client.lines()).toEqual(['publish 0', 'pingresp', 'publish 0'])
   })
 
-  test('of several topics keep their order, whatever each needs', async () => {
+  test('on several topics keep their order, whichever path each takes', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('#')
     const other = await harness.connect()
@@ -153,7 +153,7 @@ describe('publishes', () => {
     ])
   })
 
-  test('find who subscribed since the last one', async () => {
+  test('reach a client that has subscribed since the previous one', async () => {
     const harness = await new Harness().start()
     const publisher = await harness.connect()
     publisher.publish('t', 'early')
@@ -163,7 +163,7 @@ describe('publishes', () => {
     expect(subscriber.payloads()).toEqual(['now'])
   })
 
-  test('that failed make room for others', async () => {
+  test('that failed free their place in the receive maximum', async () => {
     const harness = await new Harness({ settings: { receiveMaximum: 2 } }).start()
     await harness.subscriber('t', 2, { properties: { sessionExpiryInterval: 60 } })
     const publisher = await harness.connect()
@@ -175,7 +175,7 @@ describe('publishes', () => {
     expect(publisher.closed).toBe(false)
   })
 
-  test('a topic alias stands for its topic, also after the routes changed', async () => {
+  test('a topic alias still resolves after the routes have changed', async () => {
     const harness = await new Harness({ settings: { topicAliasMax: 2 } }).start()
     const publisher = await harness.connect()
     publisher.publish('a', '1', { properties: { topicAlias: 1 } })
@@ -189,7 +189,7 @@ describe('publishes', () => {
     publisher.publish('', '6', { properties: { topicAlias: 2 } })
     await harness.settle()
     const aliases = subscriber.arrived().map((packet) => packet.type === 'publish' && packet.properties.topicAlias)
-    expect(aliases.every((alias) => alias === undefined)).toBe(true) // it belongs to one hop
+    expect(aliases.every((alias) => alias === undefined)).toBe(true) // an alias applies to one hop only
     expect([subscriber.payloads(), later.payloads()]).toEqual([['2', '4', '5', '6'], ['6']])
     publisher.publish('a', 'x', { properties: { topicAlias: 3 } })
     expect(await publisher.expectDisconnect()).toBe(0x94)
@@ -198,7 +198,7 @@ describe('publishes', () => {
     expect(await other.expectDisconnect()).toBe(0x82)
   })
 
-  test('a topic alias that was given to a refused topic stands for the one before no more', async () => {
+  test('a topic alias set with a refused topic no longer resolves to its previous topic', async () => {
     const harness = await new Harness({ settings: { topicAliasMax: 2, topicLevelsMax: 2 } }).start()
     const subscriber = await harness.subscriber('a')
     const publisher = await harness.connect()
@@ -242,7 +242,7 @@ describe('publishes', () => {
     expect(harness.inbox.inserted).toHaveLength(2)
   })
 
-  test('answers come in the order of the publishes, whichever commits first', async () => {
+  test('acknowledgements are sent in publish order, whichever commits first', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('slow/#', 2, { properties: { sessionExpiryInterval: 60 } })
     const publisher = await harness.connect()
@@ -266,7 +266,7 @@ describe('publishes', () => {
 })
 
 describe('permissions', () => {
-  test('a denied publish is told to 5.0, answered as usual to 3.x, and is an event', async () => {
+  test('a denied publish gets 0x87 in MQTT 5 and a normal ack in 3.x, and emits an event', async () => {
     const permissions = {
       all: false,
       publish: (topic: string) => topic !== 'no',
@@ -293,7 +293,7 @@ describe('permissions', () => {
     )
   })
 
-  test('of everything do not let a client speak for the broker', async () => {
+  test('that allow everything still exclude the reserved topics of the broker', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('$SYS/#')
     const everything = await harness.subscriber('#')
@@ -319,7 +319,7 @@ describe('permissions', () => {
     expect([subscriber.payloads(), everything.payloads()]).toEqual([['the broker'], []])
   })
 
-  test('that come late keep everything in order, denied or not', async () => {
+  test('that are decided asynchronously preserve order, whether granted or denied', async () => {
     const pending: { topic: string; resolve: (allowed: boolean) => void }[] = []
     const ask = (topic: string) => new Promise<boolean>((resolve) => pending.push({ topic, resolve }))
     const permissions = { all: false, publish: ask, subscribe: (filter: string) => ask(filter), receive: () => true }
@@ -363,7 +363,7 @@ describe('permissions', () => {
     expect((await client.expect('suback')).reasonCodes).toEqual([0, 0x87])
   })
 
-  test('are asked anew after a reload', async () => {
+  test('are checked again after a reload', async () => {
     let [allowed, generation, asked] = [true, 0, 0]
     const publish = () => {
       asked++
@@ -391,9 +391,9 @@ describe('permissions', () => {
   })
 })
 
-describe('until this node may match', () => {
-  /** The leases of a node of several; QoS 1 and 2 wait until `settle`. */
-  async function unsure() {
+describe('while this node has no match lease', () => {
+  /** Simulates a cluster node without the match lease. QoS 1 and 2 wait until `settle` is called. */
+  async function withoutLease() {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')
     const waiting: ((error: Error | null) => void)[] = []
@@ -407,8 +407,8 @@ describe('until this node may match', () => {
     return { harness, subscriber, waiting, settle }
   }
 
-  test.each([1, 2] as const)('QoS %i waits, its publisher is not read, and QoS 0 of others goes on', async (qos) => {
-    const { harness, subscriber, waiting, settle } = await unsure()
+  test.each([1, 2] as const)('QoS %i waits with reads paused, and QoS 0 from other clients continues', async (qos) => {
+    const { harness, subscriber, waiting, settle } = await withoutLease()
     const [publisher, other] = [await harness.connect(), await harness.connect()]
     publisher.publish('t', 'a', { qos })
     publisher.publish('t', 'b', { qos: 0 })
@@ -421,8 +421,8 @@ describe('until this node may match', () => {
     expect([subscriber.payloads(), publisher.transport.paused]).toEqual([['a', 'b'], false])
   })
 
-  test.each([1, 2] as const)('QoS %i that may not be matched is refused, and may come again', async (qos) => {
-    const { harness, subscriber, settle } = await unsure()
+  test.each([1, 2] as const)('QoS %i is refused if the wait fails, and may be sent again', async (qos) => {
+    const { harness, subscriber, settle } = await withoutLease()
     const [five, three] = [await harness.connect(), await harness.connect({ version: 4 })]
     const answer = qos === 1 ? 'puback' : 'pubrec'
     for (const client of [five, three]) client.publish('t', 'a', { qos, packetId: 7 })
@@ -432,7 +432,7 @@ describe('until this node may match', () => {
     await three.expectClose()
     expect(three.arrived()).toEqual([])
     if (qos === 1) {
-      // Sent before the client could know: it would go before the one that failed, which comes again.
+      // Sent before the client could see the refusal. It must not overtake the retransmission of the failed one.
       five.publish('other', 'x', { qos })
       expect((await five.expect(answer)).reasonCode).toBe(0x83)
     }
@@ -445,8 +445,8 @@ describe('until this node may match', () => {
     expect(subscriber.payloads()).toEqual(['b'])
   })
 
-  test('a repetition of a QoS 2 that was routed is answered as it was', async () => {
-    const { harness, subscriber, settle } = await unsure()
+  test('a duplicate of an already routed QoS 2 publish is acknowledged again', async () => {
+    const { harness, subscriber, settle } = await withoutLease()
     const publisher = await harness.connect()
     for (const outcome of [null, new BrokerError('NO_QUORUM', 'no lease')]) {
       publisher.publish('t', 'a', { qos: 2, packetId: 7 })
@@ -459,7 +459,7 @@ describe('until this node may match', () => {
     expect(subscriber.payloads()).toEqual(['a'])
   })
 
-  test('QoS 1 behind a failure that the client cannot be told of yet fails too', async () => {
+  test('QoS 1 fails too if it follows a failure that is not acknowledged yet', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('slow', 1, { clientId: 's', properties: { sessionExpiryInterval: 60 } })
     await harness.subscriber('t', 1, { clientId: 'u', properties: { sessionExpiryInterval: 60 } })
@@ -487,7 +487,7 @@ describe('until this node may match', () => {
     expect((await publisher.expect('puback')).reasonCode).toBe(0)
   })
 
-  test('QoS 1 behind one that failed in part fails too, though other parts take their time', async () => {
+  test('QoS 1 fails too if it follows a partly failed publish whose other writes are pending', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 1, { clientId: 's', properties: { sessionExpiryInterval: 60 } })
     const publisher = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
@@ -503,7 +503,7 @@ describe('until this node may match', () => {
     expect(harness.inbox.inserted).toHaveLength(1)
   })
 
-  /** A subscriber of `slow` whose queue takes its time, and one of `t`; a message for the former is under way. */
+  /** Sets up a subscriber of `slow` with a delayed queue and one of `t`, and starts a publish to `slow`. */
   async function behindSlow(publisher: Parameters<Harness['connect']>[0]) {
     const harness = await new Harness().start()
     for (const topic of ['slow', 't']) {
@@ -537,7 +537,7 @@ describe('until this node may match', () => {
     expect([inserted(), client.arrived()]).toEqual([['a', 'b'], []])
   })
 
-  test('what came behind a failure is not overtaken either, though its turn to be told comes late', async () => {
+  test('a publish that failed behind another is not overtaken while its refusal is queued', async () => {
     const { harness, client, publish, first, inserted } = await behindSlow({})
     await publish('t', 'b', 1, new BrokerError('TIMEOUT', 'It may have been stored'))
     await publish('t', 'c', 1)
@@ -551,7 +551,7 @@ describe('until this node may match', () => {
     expect([inserted(), client.transport.paused]).toEqual([['a', 'b', 'e'], false])
   })
 
-  test('QoS 2 of a session behind one that might not be matched fails too', async () => {
+  test('QoS 2 of a persistent session fails too if it follows one that got no match lease', async () => {
     const { harness, publish, inserted } = await behindSlow({
       clientId: 'p',
       properties: { sessionExpiryInterval: 60 },
@@ -588,8 +588,8 @@ describe('until this node may match', () => {
     expect(harness.inbox.inserted).toHaveLength(1)
   })
 
-  test('who goes away meanwhile has published nothing', async () => {
-    const { harness, subscriber, settle } = await unsure()
+  test('a publish is discarded if its client disconnects during the wait', async () => {
+    const { harness, subscriber, settle } = await withoutLease()
     const publisher = await harness.connect()
     publisher.publish('t', 'a', { qos: 1 })
     await harness.settle()
@@ -600,8 +600,8 @@ describe('until this node may match', () => {
     expect(subscriber.payloads()).toEqual([])
   })
 
-  test('a will waits too, and is tried again where it may not be matched', async () => {
-    const { harness, subscriber, settle, waiting } = await unsure()
+  test('a will waits too, and is retried if the wait fails', async () => {
+    const { harness, subscriber, settle, waiting } = await withoutLease()
     const { tenant } = identityOf()
     const message = messageOf({ topic: 't', payload: 'will', qos: 1 })
     const refused = harness.router.publishMessage(tenant, message)

@@ -6,7 +6,7 @@ import { Sweep } from '../../../src/mqtt/connection/keep-alive.ts'
 import { Traffic } from '../../../src/mqtt/connection/traffic-counters.ts'
 import { Harness } from './harness.ts'
 
-/** Sweeps connections that hold a byte each, in turns of `turnMs`; `between` is called between two of them. */
+/** Sweeps connections that buffer one byte each, in turns of `turnMs`. `between` is called between turns. */
 function sweep(count: number, turnMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
   const roster = new Roster<Connection>()
   const perTurn = [0]
@@ -29,29 +29,29 @@ function sweep(count: number, turnMs: number, between = (_add: () => void, _remo
   return { perTurn, told }
 }
 
-test('few connections are swept at once', () => {
+test('a few connections are swept synchronously', () => {
   expect(sweep(0, 0)).toEqual({ perTurn: [0], told: [0] })
   expect(sweep(128, 0)).toEqual({ perTurn: [128], told: [128] })
 })
 
-test('a quiet event loop has its turn after each 128 connections', () => {
+test('the sweep yields to an idle event loop after every 128 connections', () => {
   const { perTurn, told } = sweep(100_000, 0.1)
   expect([Math.max(...perTurn), told]).toEqual([128, [100_000]])
 })
 
-test('a busy one sweeps more at a time, and is through before the next tick', () => {
+test('on a busy event loop the sweep uses larger slices and finishes before the next tick', () => {
   const { perTurn, told } = sweep(100_000, 10)
   expect([Math.max(...perTurn), (perTurn.length - 1) * 10, told]).toEqual([5_000, 200, [100_000]])
 })
 
-test('it ends however many come meanwhile, and where all have gone', () => {
+test('the sweep ends even if connections are added or all are removed meanwhile', () => {
   const crowd = (add: () => void) => Array.from({ length: 200 }, add)
   expect(sweep(1_000, 0, crowd).told).toEqual([1_000])
   const leave = (_: unknown, removes: (() => void)[]) => removes.map((remove) => remove())
   expect(sweep(1_000, 0, leave).told).toEqual([128])
 })
 
-test('of many clients, the last one too is closed in silence, and what they hold is counted once', async () => {
+test('with many clients, the last one also times out, and buffered bytes are counted once', async () => {
   const harness = await new Harness().start()
   const clients = Array.from({ length: 300 }, () => harness.begin({ keepAliveSeconds: 2 }))
   for (const client of clients) await client.expect('connack')

@@ -5,8 +5,8 @@ import { encodePacket, type Publish } from '../../../src/mqtt/codec/index.ts'
 import type { OtherNodes, Sent } from '../../../src/mqtt/routing/remote-route.ts'
 import { Harness } from './harness.ts'
 
-/** Another node that notes what is sent to it. */
-class Far implements OtherNodes {
+/** A fake remote node that records what is sent to it. */
+class FakeOtherNodes implements OtherNodes {
   readonly sent: string[] = []
   answer: Sent = 'accepted'
   readonly waiting: ((error: Error | null) => void)[] = []
@@ -44,7 +44,7 @@ class Far implements OtherNodes {
 }
 
 async function setup(clients?: ClusterClients) {
-  const far = new Far()
+  const far = new FakeOtherNodes()
   const harness = await new Harness({ others: far, ...(clients && { clients }) }).start()
   const receiver = { kind: 'node', node: 'n2' } as const
   await harness.dist.change({ op: 'add', tenant: 'default' as TenantId, filter: 't/#', incarnation: 1, receiver })
@@ -90,7 +90,7 @@ test('consecutive QoS 0 packets of one topic go to another node as one run, in b
   expect(local.payloads()).toHaveLength(40)
 })
 
-test('what changes on the way goes as a message', async () => {
+test('packets with an expiry or a topic alias are forwarded as messages, not as raw bytes', async () => {
   const { far, harness } = await setup()
   const publisher = await harness.connect({ clientId: 'p' })
   const expiring = packetOf('expires', { properties: { messageExpiryInterval: 9 } })
@@ -102,7 +102,7 @@ test('what changes on the way goes as a message', async () => {
   expect(far.sent).toEqual([run, 'n2 t/1 t/# q0 expires', 'n2 t/1 t/# q0 alias', run])
 })
 
-test('a connection knows whether other nodes got anything of it: then its next one may have to wait', async () => {
+test('a connection records whether it has forwarded anything to other nodes', async () => {
   const claimed: ClaimedConnection[] = []
   const claim: ClusterClients['claim'] = (_tenant, _client, who) => Promise.resolve(claimed.push(who) > 0)
   const { harness } = await setup({ claim, abandon: () => {}, release: () => {} })
@@ -115,7 +115,7 @@ test('a connection knows whether other nodes got anything of it: then its next o
   expect(claimed.map(({ publishedFar }) => publishedFar)).toEqual([true, true, true, false])
 })
 
-test('PUBACK waits for room towards another node, and says when there is none', async () => {
+test('PUBACK waits for buffer space on the link, and reports a failure if there is none', async () => {
   const { far, harness } = await setup()
   const publisher = await harness.connect()
   publisher.publish('t/1', 'one', { qos: 1 })

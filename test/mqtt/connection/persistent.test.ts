@@ -15,7 +15,7 @@ function entryOf(fields: Partial<FeedEntry>): FeedEntry {
 }
 
 describe("a persistent session's subscriptions", () => {
-  test('stand in its list and are routes, until they are given up', async () => {
+  test('are stored and routed until they are unsubscribed', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('a', 1, { clientId: 'p', ...KEPT })
     expect([...harness.inbox.sessions.get('default/p')!.subscriptions.keys()]).toEqual(['a'])
@@ -25,7 +25,7 @@ describe("a persistent session's subscriptions", () => {
     expect(harness.dist.match('default' as never, 'a').inboxes).toEqual([])
   })
 
-  test("are not undone by what an earlier connection's last UNSUBSCRIBE does late", async () => {
+  test('are not undone by a late UNSUBSCRIBE from an earlier connection', async () => {
     const harness = await new Harness().start()
     const before = await harness.subscriber('a', 1, { clientId: 'p', ...KEPT })
     const { dist } = harness
@@ -50,7 +50,7 @@ describe("a persistent session's subscriptions", () => {
     expect(dist.match('default' as TenantId, 'a').inboxes).toMatchObject([{ inbox: 'p', qos: 1 }])
   })
 
-  test('cannot be changed by who lost the session meanwhile: it is told so', async () => {
+  test('cannot be changed by a connection that has lost the session, which is disconnected', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('a', 1, { clientId: 'p', ...KEPT })
     harness.inbox.unsubscribe = () => Promise.reject(new BrokerError('CONFLICT', 'another connection owns it'))
@@ -67,7 +67,7 @@ describe("a persistent session's subscriptions", () => {
     expect(harness.dist.match('default' as never, 'b').inboxes).toEqual([])
   })
 
-  test('stay where they are more bytes than a session may have by now', async () => {
+  test('are kept if a lowered byte limit no longer allows them', async () => {
     const harness = await new Harness().start()
     const before = await harness.subscriber('a'.repeat(60_000), 1, { clientId: 'p', ...KEPT })
     expect(await before.subscribe('b'.repeat(60_000), 1)).toBe(1)
@@ -78,7 +78,7 @@ describe("a persistent session's subscriptions", () => {
     expect(harness.inbox.sessions.get('default/p')!.subscriptions.size).toBe(2)
   })
 
-  test('have no more bytes where they are made from outside while the client is away', async () => {
+  test('obey the byte limit when an operator adds them to an offline session', async () => {
     const harness = await new Harness({ settings: { filterBytesPerSessionMax: 65_536 } }).start()
     const { inbox, settings, dist } = harness
     const client = await harness.subscriber('a'.repeat(60_000), 1, { clientId: 'p', ...KEPT })
@@ -97,7 +97,7 @@ describe("a persistent session's subscriptions", () => {
     expect([await subscribe('c'), await subscribe('a'.repeat(60_000))]).toEqual([1, 1])
   })
 
-  test('that get no route are taken back from the list, and refused', async () => {
+  test('are removed and refused if their route cannot be added', async () => {
     const harness = await new Harness().start()
     harness.inbox.joinError = new BrokerError('QUOTA_EXCEEDED', 'no')
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -106,7 +106,7 @@ describe("a persistent session's subscriptions", () => {
     expect(client.closed).toBe(false)
   })
 
-  test('whose route is not sure get one when the client comes back', async () => {
+  test('that are marked pending get their route when the session resumes', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     client.transport.close()
@@ -120,7 +120,7 @@ describe("a persistent session's subscriptions", () => {
     expect(harness.inbox.sinks.has('p g')).toBe(true)
   })
 
-  test('that cannot be resumed end the connection, and stay in the list', async () => {
+  test('that cannot be resumed close the connection and stay stored', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     client.transport.close()
@@ -161,14 +161,14 @@ describe('feeds', () => {
     expect(harness.inbox.closed).toEqual(['p g', 'p'])
   })
 
-  test('of a group stay open where the client subscribes again', async () => {
+  test('of a group stay open if the client subscribes again', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     expect(await client.subscribe('$share/g/a', 2)).toBe(2)
     expect(harness.inbox.closed).toEqual([])
   })
 
-  test('of a group that has lost the session are joined again', async () => {
+  test('of a group are rejoined if the group has lost the session', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     const joins: unknown[] = []
@@ -185,7 +185,7 @@ describe('feeds', () => {
     expect(harness.inbox.sinks.has('p g')).toBe(true)
   })
 
-  test('bring a group what its tenant allows now: as the settings change, and with who comes back', async () => {
+  test('update the queue limits of a group when settings change and when a member resumes', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$oshare/g/a', 1, { clientId: 'p', ...KEPT })
     const limits: unknown[] = []
@@ -201,11 +201,11 @@ describe('feeds', () => {
     harness.settings.set(null, { queueMessagesMax: 8 })
     for (let i = 0; i < 2; i++) await harness.connect({ clientId: 'p', ...KEPT })
     await harness.settle()
-    // Each node tells it once.
+    // Each node updates the limits once.
     expect(limits).toEqual([7, 8])
   })
 
-  test('of a group are not opened where UNSUBSCRIBE came before its route was made', async () => {
+  test('of a group are not opened if UNSUBSCRIBE came before the route was added', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'p', ...KEPT })
     let join = () => {}
@@ -219,7 +219,7 @@ describe('feeds', () => {
     expect(harness.inbox.sinks.has('p g')).toBe(false)
   })
 
-  test('of a group that a session joins as it ends are left again', async () => {
+  test('of a group are left again if the session ends while joining', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'p', ...KEPT })
     let join = () => {}
@@ -244,7 +244,7 @@ describe('feeds', () => {
     expect(left).toMatchObject([[{ group: 'g' }, { inbox: 'p' }, 1]])
   })
 
-  test('of all groups are opened at once, also of one whose route is not sure: each says which packet ids it owes', async () => {
+  test('of all groups open immediately, even with a pending route, to report the packet ids in use', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     client.transport.close()
@@ -257,7 +257,7 @@ describe('feeds', () => {
     expect([...harness.inbox.sinks.keys()]).toEqual(['p', 'p g'])
   })
 
-  test('bring entries to the client, from its queue and its groups, under ids that do not meet', async () => {
+  test('deliver entries from the session queue and group queues with distinct packet ids', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', ...KEPT })
     const { take } = harness.inbox.feedOptions.get('p g')!.packetIds!
@@ -297,8 +297,8 @@ describe('QoS 2 of a persistent publisher', () => {
   })
 
   test.each([
-    ['5: the client is told, and may not hear it', 5, ['refuse p']],
-    ['3.1.1: the client is not told and sends it again, so that it keeps its number', 4, []],
+    ['5: the client gets a refusal, which may be lost', 5, ['refuse p']],
+    ['3.1.1: the client gets no refusal and retransmits, so the number is kept', 4, []],
   ] as const)('that fails in MQTT %s', async (_what, version, released) => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 2, { clientId: 's', ...KEPT })
@@ -310,7 +310,7 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(harness.inbox.calls.filter((call) => /^(release|refuse)/.test(call))).toEqual(released)
   })
 
-  test('that comes with DUP is told from another one by its content', async () => {
+  test('with DUP is told apart from a new message by its digest', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'p', ...KEPT })
     client.publish('t', 'x', { qos: 2, packetId: 5 })
@@ -321,7 +321,7 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(again).toBeGreaterThan(0)
   })
 
-  test('that waits for routes to be known is given up with the connection: all of it comes again, as new', async () => {
+  test('that waits for the match lease is abandoned on disconnect, and its retransmission counts as new', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -335,14 +335,14 @@ describe('QoS 2 of a persistent publisher', () => {
     client.transport.close()
     await harness.settle()
     expect(harness.inbox.calls.slice(-3)).toEqual(['release p', 'release p', 'detach p'])
-    // It was known too late for the first one, and in time for the second.
+    // The lease came too late for the first publish, but in time for the second.
     waiting[0]!(new BrokerError('NO_QUORUM', 'no'))
     waiting[1]!(null)
     await harness.settle()
     expect(subscriber.payloads()).toEqual([])
   })
 
-  test('that is numbered after an earlier one was given up does not go before it', async () => {
+  test('that is numbered after an earlier one was abandoned does not overtake it', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -363,7 +363,7 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(harness.inbox.calls.filter((call) => call === 'release p')).toHaveLength(2)
   })
 
-  test('that is numbered after an earlier one failed does not go before it either', async () => {
+  test('that is numbered after an earlier one failed does not overtake it', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 2, { clientId: 's', ...KEPT })
     const client = await harness.connect({ clientId: 'p', version: 4, ...KEPT })
@@ -381,7 +381,7 @@ describe('QoS 2 of a persistent publisher', () => {
   })
 
   test.each([4, 5] as const)(
-    'that may go on does not overtake one that could not wait as long (version %i)',
+    'that gets the match lease does not overtake one whose wait timed out (version %i)',
     async (version) => {
       const harness = await new Harness().start()
       const subscriber = await harness.subscriber('t')
@@ -396,7 +396,7 @@ describe('QoS 2 of a persistent publisher', () => {
       harness.dist.whenSure = (_tenant, _bytes, done) => void waiting.push(done)
       harness.inbox.receives.open()
       await harness.settle()
-      // The client cannot be told of the second one before the first one is answered.
+      // The second one cannot be acknowledged before the first.
       waiting[1]!(new BrokerError('NO_QUORUM', 'no'))
       waiting[2]!(null)
       await harness.settle()
@@ -412,7 +412,7 @@ describe('QoS 2 of a persistent publisher', () => {
     },
   )
 
-  test('that failed keeps its number until its turn comes to be told, and the client has gone before', async () => {
+  test('that failed keeps its number if the client disconnects before the refusal is sent', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 2, { clientId: 's', ...KEPT })
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -430,12 +430,12 @@ describe('QoS 2 of a persistent publisher', () => {
     await harness.settle()
     client.transport.close()
     await harness.settle()
-    // The first one was given to nobody.
+    // The first one was not delivered to any subscriber.
     expect(harness.inbox.inserted).toHaveLength(1)
     expect(harness.inbox.calls.filter((call) => call === 'release p')).toHaveLength(1)
   })
 
-  test('that failed once does not have those behind it fail for ever, though some answer is always missing', async () => {
+  test('recovers after one failure, even if some acknowledgement is always pending', async () => {
     const harness = await new Harness().start()
     for (const topic of ['slow', 't']) await harness.subscriber(topic, 2, { clientId: topic, ...KEPT })
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -465,7 +465,7 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(codes.filter((code) => code !== 0)).toEqual([0x83, 0x83])
   })
 
-  test('that is numbered long after its connection went does not go before one whose failure was not heard', async () => {
+  test('that is numbered after its connection closed does not overtake an unreported failure', async () => {
     const harness = await new Harness().start()
     await harness.subscriber('t', 2, { clientId: 's', ...KEPT })
     const client = await harness.connect({ clientId: 'p', ...KEPT })

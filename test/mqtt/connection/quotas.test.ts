@@ -9,17 +9,17 @@ async function start(settings: Partial<TenantSettings>): Promise<Harness> {
   return broker
 }
 
-/** What the tenant was told it used up. */
+/** The resources named in `tenant.quota` events so far. */
 const exceeded = (broker: Harness) => broker.eventsOf('tenant.quota').map(({ detail }) => detail.resource)
 
-/** Reason codes of CONNACKs so far; null: none came. */
+/** Returns each client's CONNACK reason code, or null if it has none yet. */
 async function connacks(broker: Harness, clients: readonly Client[], afterMs: number) {
   await broker.run(afterMs)
   await broker.settle()
   return clients.map((client) => client.arrived().find((packet) => packet.type === 'connack')?.reasonCode ?? null)
 }
 
-test('CONNECTs over the rate wait for their turn; who would wait too long gets 0x9F, with 3.x a close', async () => {
+test('CONNECTs over the rate wait, and get 0x9F (3.x: a close) if the wait is too long', async () => {
   const broker = await start({ connectsPerSecondMax: 4 })
   const clients = Array.from({ length: 36 }, (_, i) => broker.begin({ version: i === 7 ? 4 : 5 }))
   expect(await connacks(broker, clients, 900)).toEqual([...Array(5).fill(0), ...Array(31).fill(null)])
@@ -29,14 +29,14 @@ test('CONNECTs over the rate wait for their turn; who would wait too long gets 0
   expect(exceeded(broker)).toEqual(['connectsPerSecond'])
 })
 
-test('a new CONNECT goes before those that have waited so long that they may have left', async () => {
+test('a new CONNECT is served before those that have waited so long that they may have given up', async () => {
   const broker = await start({ connectsPerSecondMax: 4 })
   for (let i = 0; i < 30; i++) broker.begin()
   await broker.run(2_100)
   expect(await connacks(broker, [broker.begin()], 300)).toEqual([0])
 })
 
-test('those that wait are let in when the limit is taken away', async () => {
+test('waiting CONNECTs are accepted when the limit is removed', async () => {
   const broker = await start({ connectsPerSecondMax: 1 })
   const clients = Array.from({ length: 20 }, () => broker.begin())
   await broker.run(100)
@@ -44,7 +44,7 @@ test('those that wait are let in when the limit is taken away', async () => {
   expect(await connacks(broker, clients, 1_500)).toEqual(Array(20).fill(0))
 })
 
-test('those that wait go on one by one, not all of a tick at once', async () => {
+test('waiting CONNECTs resume one at a time, not all in one tick', async () => {
   const broker = await start({ connectsPerSecondMax: 100 })
   const clients = Array.from({ length: 100 }, () => broker.begin())
   const accepted = async (afterMs: number) =>
@@ -67,7 +67,7 @@ test('one connection too many gets 0x97, until another one leaves', async () => 
   expect((await broker.connect()).closed).toBe(false)
 })
 
-test('subscriptions over their number get 0x97; the same filter again is none more', async () => {
+test('subscriptions over the quota get 0x97, but repeating a filter does not count again', async () => {
   const broker = await start({ transientSubscriptionsMax: 2, sharedSubscriptionsMax: 1 })
   const client = await broker.connect()
   const codes = []
@@ -115,7 +115,7 @@ test('publishers over the rate are read more slowly: nothing is lost, all comes 
   expect(exceeded(broker)).toEqual(['inboundMessagesPerSecond'])
 })
 
-test('a client that is held up is not taken for silent, and its other packets are answered', async () => {
+test('a rate-limited client does not time out, and its other packets are handled', async () => {
   const broker = await start({ inboundMessagesPerSecondMax: 1 })
   const publisher = await broker.connect({ keepAliveSeconds: 1 })
   await publishFor(broker, publisher, 20)
@@ -126,7 +126,7 @@ test('a client that is held up is not taken for silent, and its other packets ar
   await other.expect('pingresp')
 })
 
-test('what is sent on over the rate is dropped for its subscribers, and counted', async () => {
+test('messages over the fan-out rate are dropped and counted', async () => {
   const broker = await start({ transientFanoutBytesPerSecondMax: 10_000 })
   const subscriber = await broker.subscriber('a')
   const publisher = await broker.connect()
@@ -140,7 +140,7 @@ test('what is sent on over the rate is dropped for its subscribers, and counted'
   expect(dropped.reduce((sum, { detail }) => sum + Number(detail.count ?? 1), 0)).toBe(20 - got)
 })
 
-test('retained messages are set no faster than they may be', async () => {
+test('setting retained messages is rate limited', async () => {
   const broker = await start({ retainSetsPerSecondMax: 10 })
   const publisher = await broker.connect()
   publisher.send(...Array.from({ length: 30 }, (_, i) => publisher.publishOf(`r/${i}`, 'x', { retain: true })))
@@ -151,7 +151,7 @@ test('retained messages are set no faster than they may be', async () => {
   expect(broker.retain.topics.size).toBe(30)
 })
 
-test('a publisher whose messages would overfill the stored sessions of its tenant is told', async () => {
+test('a publish that would exceed the session storage quota is refused', async () => {
   const broker = await start({ persistentSessionBytesMax: 10 })
   await broker.subscriber('a', 1, { clientId: 'stored', properties: { sessionExpiryInterval: 60 } })
   const publisher = await broker.connect()
@@ -162,7 +162,7 @@ test('a publisher whose messages would overfill the stored sessions of its tenan
   expect(broker.inbox.inserted).toHaveLength(1)
 })
 
-test('copies for queues and their bytes slow publishers down', async () => {
+test('the persistent fan-out rate slows publishers down', async () => {
   const broker = await start({ persistentFanoutBytesPerSecondMax: 1_000 })
   await broker.subscriber('a', 1, { clientId: 'stored', properties: { sessionExpiryInterval: 60 } })
   const publisher = await broker.connect()
@@ -174,7 +174,7 @@ test('copies for queues and their bytes slow publishers down', async () => {
   expect(broker.inbox.inserted).toHaveLength(30)
 })
 
-test('a throttle plugin that says no has the effect of a limit that is reached', async () => {
+test('a refusal by the throttle plugin acts like an exceeded quota', async () => {
   const denied = new Set<string>(['retainTopics', 'transientSubscriptions', 'persistentSessions'])
   const broker = await new Harness({ throttle: { hasResource: (_tenant, resource) => !denied.has(resource) } }).start()
   broker.quotas.start()
@@ -199,7 +199,7 @@ test('a throttle plugin that says no has the effect of a limit that is reached',
 
 const STORED = { properties: { sessionExpiryInterval: 60 } }
 
-test('filters of persistent sessions are limited by their number and by the second', async () => {
+test('filters of persistent sessions are limited in number and rate', async () => {
   const few = await start({ persistentSubscriptionsMax: 1 })
   const client = await few.connect(STORED)
   expect([await client.subscribe('a'), await client.subscribe('b'), await client.subscribe('a')]).toEqual([0, 0x97, 0])
@@ -210,7 +210,7 @@ test('filters of persistent sessions are limited by their number and by the seco
   expect((await Promise.all(codes)).filter((code) => code === 0x97).length).toBeGreaterThan(0)
 })
 
-test('what persistent sessions unsubscribe waits for its own rate', async () => {
+test('UNSUBSCRIBE of a persistent session has its own rate limit', async () => {
   const broker = await start({ persistentUnsubscribesPerSecondMax: 1 })
   const client = await broker.connect(STORED)
   for (let packetId = 1; packetId <= 4; packetId++) {
@@ -241,7 +241,7 @@ test.each([
   expect(got()).toEqual([1, 1])
 })
 
-test('a tenant whose clients hold all the memory it may have gets no more of them', async () => {
+test('a tenant at its session memory quota gets no new connections', async () => {
   const broker = await start({ sessionMemoryBytesMax: 1_000 })
   await broker.connect()
   broker.quotas.of('default' as TenantId).totals.sessionMemoryBytes.setOwn(1_000)

@@ -8,8 +8,8 @@ const KIB = 1024
 const flood = (client: Client, count: number, bytes = 1) =>
   client.send(...Array.from({ length: count }, (_, i) => client.publishOf('t', Buffer.alloc(bytes, `${i % 10}`))))
 
-describe('a client above the rate of publishes that its tenant sets', () => {
-  test('is read more slowly, and loses nothing; others are not', async () => {
+describe('a client over the publish rate of its tenant', () => {
+  test('is read more slowly without losing messages, and other clients are not affected', async () => {
     const harness = await new Harness({ settings: { publishesPerSecondMax: 10 } }).start()
     const subscriber = await harness.subscriber('t')
     const [quick, other] = [await harness.connect(), await harness.connect({ version: 4 })]
@@ -37,7 +37,7 @@ describe('a client above the rate of publishes that its tenant sets', () => {
     expect(client.lines()).toEqual(Array(5).fill('pingresp'))
   })
 
-  test('is disconnected where the tenant wants that, if it can be told why', async () => {
+  test('is disconnected if the tenant has that policy and the client uses MQTT 5', async () => {
     const settings = { publishesPerSecondMax: 5, publishRatePolicy: 'disconnect' } as const
     const harness = await new Harness({ settings }).start()
     const [five, three] = [await harness.connect(), await harness.connect({ version: 4 })]
@@ -51,7 +51,7 @@ describe('a client above the rate of publishes that its tenant sets', () => {
   })
 })
 
-test('a client above the bytes that may come in is read more slowly', async () => {
+test('a client over the inbound byte rate is read more slowly', async () => {
   const harness = await new Harness({ settings: { readBytesPerSecondMax: 10 * KIB } }).start()
   const subscriber = await harness.subscriber('t')
   const client = await harness.connect()
@@ -66,7 +66,7 @@ test('a client above the bytes that may come in is read more slowly', async () =
   expect(subscriber.payloads()).toHaveLength(30 - length)
 })
 
-test('a client above the bytes that may go out counts as a slow one, and gets its goodbye', async () => {
+test('a client over the outbound byte rate counts as slow, and still gets its DISCONNECT', async () => {
   const options = { outputBytesPerConnectionMax: 20 * KIB }
   const settings = { writtenBytesPerSecondMax: 10 * KIB }
   const harness = await new Harness({ settings, options }).start()
@@ -81,13 +81,13 @@ test('a client above the bytes that may go out counts as a slow one, and gets it
   expect(harness.metric('flockmq_mqtt_dropped_total', { reason: 'slow-consumer' })).toBeGreaterThan(25)
   await harness.run(1_000)
   expect(slow.payloads().length).toBeLessThanOrEqual(11)
-  // Whatever waits comes before the end, with the reason.
+  // The buffered output is sent before the DISCONNECT.
   await harness.server.stop()
   expect(await slow.expectDisconnect()).toBe(0x8b)
   expect(slow.payloads().length).toBeGreaterThanOrEqual(8)
 })
 
-test('limits come, change and go while clients are connected', async () => {
+test('limits can be added, changed and removed while clients are connected', async () => {
   const harness = await new Harness().start()
   const [subscriber, client] = [await harness.subscriber('t'), await harness.connect()]
   flood(client, 100)
@@ -109,7 +109,7 @@ test('limits come, change and go while clients are connected', async () => {
   expect(subscriber.payloads()).toHaveLength(1_000)
 })
 
-test('an allowance gives what it says on average, and a second of it at once', () => {
+test('a token bucket allows its average rate, with one second of burst', () => {
   const allowance = new Allowance(10, 0)
   allowance.spend(10)
   expect([allowance.left(0), allowance.waitMs]).toEqual([0, 100])

@@ -8,7 +8,7 @@ import { FakeSubscriber } from '../routing/fake-subscriber.ts'
 import { identityOf } from '../session/values.ts'
 import { Harness } from './harness.ts'
 
-/** A loop whose turns are called by hand. */
+/** An event loop whose turns the test runs manually. */
 class Loop {
   #next: (() => void)[] = []
   readonly defer = (callback: () => void): void => void this.#next.push(callback)
@@ -26,7 +26,7 @@ const LIMIT_MS = 5
 /** Parsing 64 packets takes this long here. */
 const BATCH_MS = 0.5
 
-/** Parses as a connection does: batches until its work or the turn ends. */
+/** Simulates a connection that parses in batches until its input or the turn's budget ends. */
 class Parser implements Resumable {
   readonly tenant: string
   work = 0
@@ -74,7 +74,7 @@ class Parser implements Resumable {
 
 describe('turns', () => {
   for (const flooding of [1, 10, 100]) {
-    test(`${flooding} that flood hold a turn no longer than its limit, and a quiet one waits for one batch of each`, () => {
+    test(`${flooding} flooding connections stay within the turn limit, and a quiet one waits at most one turn for each`, () => {
       const clock = { now: 0 }
       const loop = new Loop()
       const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
@@ -98,12 +98,12 @@ describe('turns', () => {
         if (asks) worstWaitMs = Math.max(worstWaitMs, quiet.doneAtMs - askedMs)
       }
       expect(worstTurnMs).toBeLessThanOrEqual(LIMIT_MS + 2 * BATCH_MS)
-      // Each of those before it uses a turn up.
+      // Each connection ahead of it uses up one turn.
       expect(worstWaitMs).toBeLessThanOrEqual((flooding + 2) * (LIMIT_MS + 2 * BATCH_MS))
     })
   }
 
-  test('those that wait go on in their order', () => {
+  test('deferred connections resume in FIFO order', () => {
     const clock = { now: 0 }
     const loop = new Loop()
     const turn = new Turn(LIMIT_MS, () => clock.now, loop.defer)
@@ -133,7 +133,7 @@ describe('turns', () => {
   })
 
   test.each([1, 10, 1_000])(
-    'a tenant that floods %i connections has one turn before another tenant has its own',
+    'a tenant that floods %i connections delays another tenant by only one turn',
     (flooding) => {
       const clock = { now: 0 }
       const loop = new Loop()
@@ -163,7 +163,7 @@ describe('turns', () => {
     { messagesMs: 4.5, stepMs: 0.15, each: 7 },
     { messagesMs: 4.5, stepMs: 2, each: 1 },
   ])(
-    'beside $messagesMs ms of messages, $each of $stepMs ms are opened a turn, and no message stands behind them',
+    'with $messagesMs ms of messages, $each CONNECTs of $stepMs ms run per turn, and no message waits behind them',
     ({ messagesMs, stepMs, each }) => {
       const clock = { now: 0 }
       const loop = new Loop()
@@ -188,7 +188,7 @@ describe('turns', () => {
     },
   )
 
-  test('what goes on alone ends its turn, and lets other tenants pass in between', () => {
+  test('a step marked `alone` ends its turn, so other tenants run in between', () => {
     const loop = new Loop()
     const turn = new Turn(LIMIT_MS, () => 0, loop.defer)
     const order: string[] = []
@@ -203,7 +203,7 @@ describe('turns', () => {
     expect(turns).toEqual([['a'], ['quiet', 'b'], ['c']])
   })
 
-  test('a loop without input has no turns', () => {
+  test('no turn is scheduled without input', () => {
     const loop = new Loop()
     const turn = new Turn(LIMIT_MS, () => 0, loop.defer)
     turn.begin()
@@ -239,7 +239,7 @@ describe('the flush queue', () => {
     expect(writes).toEqual(['a:10'])
   })
 
-  test('and once a turn while it is busy', () => {
+  test('writes once per turn while the loop is busy', () => {
     const { queue, writes, output, loop } = setup()
     const [a, b] = [output('a'), output('b')]
     for (let read = 0; read < 4; read++) queue.readEnded()
@@ -260,7 +260,7 @@ describe('the flush queue', () => {
     expect(writes).toEqual(['a:40', 'b:4', 'a:2'])
   })
 
-  test('writes earlier where much has gathered', () => {
+  test('writes early if much output is buffered', () => {
     const { queue, writes, output, loop } = setup()
     for (let read = 0; read < 4; read++) queue.readEnded()
     loop.turn()
@@ -275,7 +275,7 @@ describe('the flush queue', () => {
     expect(queue.pendingBytes).toBe(0)
   })
 
-  test('also at the end of a read', () => {
+  test('checks the buffered total at the end of a read too', () => {
     const { queue, writes, output, loop } = setup()
     for (let read = 0; read < 4; read++) queue.readEnded()
     loop.turn()
@@ -284,7 +284,7 @@ describe('the flush queue', () => {
     expect(writes).toHaveLength(33)
   })
 
-  test('what is added while it writes is written in the next turn', () => {
+  test('output added during a flush is written in the next turn', () => {
     const { writes, output, loop } = setup()
     const [a, b] = [output('a'), output('b')]
     a.onRoom = () => {
@@ -307,7 +307,7 @@ describe('the registry', () => {
     takeOver: async () => void log.push(name),
   })
 
-  test('of three contenders each takes over the one before', async () => {
+  test('each of three connections takes over the previous one', async () => {
     const log: string[] = []
     const registry = new Registry()
     const [a, b, c] = ['a', 'b', 'c'].map((name) => registered(name, log))
@@ -316,7 +316,7 @@ describe('the registry', () => {
     expect(registry.claim(tenant, 'id', c!)).toBeInstanceOf(Promise)
     expect(log).toEqual(['a', 'b'])
     expect(registry.get(tenant, 'id')).toBe(c)
-    // Those that lost their place release nothing.
+    // Releasing a replaced connection has no effect.
     registry.release(tenant, 'id', a!)
     registry.release(tenant, 'id', b!)
     expect(registry.get(tenant, 'id')).toBe(c)
@@ -341,8 +341,11 @@ describe('the registry', () => {
   })
 })
 
-describe('a publish that takes as long as thousands of others leaves the next one for a later turn', () => {
-  /** Sends ten publishes in one read; returns how many of them were handled at once. Each is to `spend` a turn. */
+describe('a very expensive publish defers the next one to a later turn', () => {
+  /**
+   * Sends ten publishes in one read and returns how many were handled synchronously. Each one calls `spend` to use up a
+   * turn.
+   */
   async function handledAtOnce(harness: Harness, topics: (i: number) => string, spending: (spend: () => void) => void) {
     const publisher = await harness.connect()
     let spent = 0
@@ -358,7 +361,7 @@ describe('a publish that takes as long as thousands of others leaves the next on
     return atOnce
   }
 
-  test('since its topic is new, and many filters match', async () => {
+  test('because its topic is not cached and many filters match', async () => {
     const harness = await new Harness().start()
     const match = harness.dist.match.bind(harness.dist)
     const spending = (spend: () => void) => {
@@ -370,7 +373,7 @@ describe('a publish that takes as long as thousands of others leaves the next on
     expect(await handledAtOnce(harness, (i) => `t/${i}`, spending)).toBe(1)
   })
 
-  test('since it has many subscribers', async () => {
+  test('because it has many subscribers', async () => {
     const harness = await new Harness().start()
     const subscribers = Array.from({ length: 1_000 }, (_, i) => new FakeSubscriber(`s${i}`))
     const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -379,7 +382,7 @@ describe('a publish that takes as long as thousands of others leaves the next on
     const spending = (spend: () => void) => {
       subscribers[0]!.deliver = spend
     }
-    // The turn is looked at before each: the second one is under way by then.
+    // The budget is checked at the start of each publish, so the second one still completes.
     expect(await handledAtOnce(harness, () => 't', spending)).toBe(2)
   })
 })

@@ -7,14 +7,14 @@ const order = { keep: 0, perSecond: 10, to: [] }
 async function connected(harness: Harness, ...fields: Parameters<Harness['connect']>[0][]): Promise<Client[]> {
   const clients: Client[] = []
   for (const each of fields) clients.push(await harness.connect(each))
-  // The order comes later than they did.
+  // The redirect request must be later than their CONNECTs.
   await harness.run(1)
   return clients
 }
 
 const closed = (clients: readonly Client[]) => clients.map((client) => client.closed)
 
-test('no more a second than the rate, no more than the count, and the first at once', async () => {
+test('respects the rate and the count, and redirects the first client immediately', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, ...Array.from({ length: 20 }, () => ({})))
   const gone = () => closed(clients).filter(Boolean).length
@@ -30,7 +30,7 @@ test('no more a second than the rate, no more than the count, and the first at o
   expect(harness.metric('flockmq_mqtt_moved_total')).toBe(15)
 })
 
-test('it is enough when no more than those to keep are left, whoever went', async () => {
+test('stops when only `keep` connections are left, whatever closed the others', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, {}, {}, {}, {}, {}, {})
   harness.server.mover.begin({ ...order, count: 4, keep: 3 })
@@ -40,7 +40,7 @@ test('it is enough when no more than those to keep are left, whoever went', asyn
   expect(harness.server.mover.progress.left).toBe(0)
 })
 
-test('whose clients have places of their own, they stay, unless the node is emptied', async () => {
+test('clients that the balancer places are redirected only by a drain', async () => {
   const balancer = { redirect: () => null, places: () => true }
   const harness = await new Harness({ balancer }).start()
   const clients = await connected(harness, {}, {})
@@ -52,7 +52,7 @@ test('whose clients have places of their own, they stay, unless the node is empt
   expect(closed(clients)).toEqual([true, true])
 })
 
-test('MQTT 5 clients learn why and where to; others lose their connection', async () => {
+test('MQTT 5 clients get a reason and a server reference, and others are just closed', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, { version: 4 }, {}, {}, {})
   const to = [
@@ -70,13 +70,13 @@ test('MQTT 5 clients learn why and where to; others lose their connection', asyn
   expect(reasons).toEqual(['redirected', 'redirected', 'redirected', 'redirected'])
 })
 
-test('who understands goes first; whose will fires at once goes last', async () => {
+test('MQTT 5 clients go first, and clients with an immediate will go last', async () => {
   const harness = await new Harness().start()
   const delayed = willOf({ properties: { willDelayInterval: 30 } })
   const clients = await connected(
     harness,
     { will: willOf(), clientId: 'fires' },
-    // A will with a delay waits for the client to come back, where the session does.
+    // A delayed will is not published if the client reconnects within its session expiry.
     { will: delayed, properties: { sessionExpiryInterval: 60 }, clientId: 'waits' },
     { will: delayed, clientId: 'ends' },
     { version: 4, clientId: 'older' },
@@ -94,7 +94,7 @@ test('who understands goes first; whose will fires at once goes last', async () 
   expect(went.slice(3)).toEqual(['fires', 'ends'])
 })
 
-test('a client that comes back here is left alone, and one that is moved is not taken for flapping', async () => {
+test('a client that reconnects here is not redirected again, and a redirect does not count as flapping', async () => {
   const flapping = { enabled: true, disconnectsMax: 2, windowSeconds: 60, banSeconds: 300, clientsMax: 100 }
   const harness = await new Harness({ options: { flapping } }).start()
   for (let round = 0; round < 4; round++) {
@@ -110,7 +110,7 @@ test('a client that comes back here is left alone, and one that is moved is not 
   }
 })
 
-test('a later order takes the place of the earlier; a stop ends it', async () => {
+test('a new request replaces the current one, and stop cancels it', async () => {
   const harness = await new Harness().start()
   const clients = await connected(harness, ...Array.from({ length: 8 }, () => ({})))
   harness.server.mover.begin({ ...order, count: 8 })
@@ -123,12 +123,12 @@ test('a later order takes the place of the earlier; a stop ends it', async () =>
   expect(closed(clients).filter(Boolean)).toHaveLength(4)
 })
 
-test('a node that is drained sends all away and takes nobody, until it is reopened', async () => {
+test('a draining node redirects all clients and refuses new ones until it is reopened', async () => {
   const harness = await new Harness().start()
   const { mover } = harness.server
   const clients = await connected(harness, {}, {}, {})
   mover.empty({ perSecond: 10, to: [{ reference: 'n2:1883', count: 1 }] })
-  // What others ask for meanwhile changes nothing.
+  // Other requests are ignored while draining.
   mover.stop()
   mover.begin({ ...order, count: 0 })
   await harness.run(150)
@@ -137,7 +137,7 @@ test('a node that is drained sends all away and takes nobody, until it is reopen
   expect(closed(clients)).toEqual([true, true, true])
   const newer = await harness.begin({ clientId: 'newer' }).expect('connack')
   expect(newer).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: 'n2:1883' } })
-  // No word of theirs makes them come again.
+  // MQTT 3.x has no return code that makes a client retry, so it is just closed.
   const old = harness.begin({ version: 4 })
   await old.expectClose()
   expect(old.lines()).toEqual([])

@@ -18,7 +18,7 @@ async function subscribe(client: Client, filter: string, qos: 0 | 1 | 2 = 0, fie
   expect(await client.subscribe(filter, qos, fields)).toBe(qos)
 }
 
-/** What was inserted, as it comes out of the queue. */
+/** Converts inserts to the entries that the queue would deliver. */
 function queued(inserts: readonly Insert[], sequence: number): FeedEntry[] {
   return inserts.map(({ message, targets }, i) => ({
     ...{ sequence: sequence + i, packetId: 1 + sequence + i, dup: false, released: false, message },
@@ -41,7 +41,7 @@ describe('retained messages of a new subscription', () => {
     expect(harness.eventsOf('retain.matched').map(({ detail }) => detail.count)).toEqual([1000])
   })
 
-  test('are as many as the tenant allows, and who set that is told', async () => {
+  test('are limited by retainMatchMax, which emits a quota event', async () => {
     const harness = await setup(300, { settings: { retainMatchMax: 260 } })
     const client = await harness.connect()
     await subscribe(client, 'r/#')
@@ -119,7 +119,7 @@ describe('retained messages of a new subscription', () => {
     expect(client.payloads().map((payload) => payload.trim())).toEqual(olds(100))
   })
 
-  test('older than a live one that came meanwhile are skipped', async () => {
+  test('are skipped if a newer live message has arrived', async () => {
     const harness = await setup(3)
     const client = await harness.connect()
     harness.retain.pages.shut()
@@ -132,13 +132,13 @@ describe('retained messages of a new subscription', () => {
     await harness.until(() => client.arrived().length === 4)
     await harness.settle()
     expect(client.payloads()).toEqual(['new', 'newer', 'old 0', 'old 2'])
-    // Later on nothing of that is remembered.
+    // The live topics are forgotten afterwards.
     await subscribe(client, 'r/#')
     await harness.settle()
     expect(client.payloads()).toEqual(olds(3))
   })
 
-  test('also where the live one needs a packet of its own', async () => {
+  test('are also skipped if the live message was encoded individually', async () => {
     const harness = await setup(2)
     for (const qos of [0, 1] as const) {
       const client = await harness.connect()
@@ -154,7 +154,7 @@ describe('retained messages of a new subscription', () => {
     }
   })
 
-  test('that are its own do not come where it wants no local ones', async () => {
+  test('published by the same client are skipped with No Local', async () => {
     const harness = await setup(2)
     const client = await harness.connect()
     const own = messageOf({ topic: 'r/0', payload: 'own', publisher: client.id })
@@ -169,7 +169,7 @@ describe('retained messages of a new subscription', () => {
     expect(client.payloads()).toEqual(['own', 'old 1'])
   })
 
-  test('newer than a live one are not', async () => {
+  test('are not skipped if they are newer than the live message', async () => {
     const harness = await setup(1)
     harness.retain.topics.set('r/0', messageOf({ topic: 'r/0', payload: 'newest', timestamp: 2 ** 52 }))
     const client = await harness.connect()
@@ -222,7 +222,7 @@ describe('retained messages of a new subscription', () => {
     await harness.until(() => client.payloads().includes('old 1'))
   })
 
-  test('come once for a subscription that is made again before its turn', async () => {
+  test('are sent once if a waiting filter is subscribed again', async () => {
     const harness = await setup(2)
     const client = await harness.connect()
     harness.retain.pages.shut()
@@ -234,7 +234,7 @@ describe('retained messages of a new subscription', () => {
     expect(client.payloads()).toEqual(['old 0', 'old 1'])
   })
 
-  test('wait for no more subscriptions than a session may have', async () => {
+  test('may be pending for at most as many filters as a session may have', async () => {
     const harness = await setup(1, { settings: { filtersPerSessionMax: 3 } })
     const client = await harness.connect()
     harness.retain.pages.shut()
@@ -246,7 +246,7 @@ describe('retained messages of a new subscription', () => {
     expect(await client.expectDisconnect()).toBe(0x97)
   })
 
-  test('that cannot be read are an event, and the next subscription is served', async () => {
+  test('that cannot be read emit an event, and the next subscription is served', async () => {
     const harness = await setup(2)
     harness.retain.matchError = new BrokerError('INVALID_ARGUMENT', 'bad filter')
     const client = await harness.connect()
@@ -291,17 +291,17 @@ describe('retained messages of a persistent session', () => {
     expect(harness.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'p', qos: 1, retain: true }])
     harness.inbox.inserts.open()
     await harness.settle(50)
-    // They have not come out of it: the client is slow, and its queue has room for more than that.
+    // None has left the queue yet. The queue could hold more, but the stream stops here.
     expect(harness.inbox.inserted).toHaveLength(128)
     harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(0, 20), 1))
     await harness.until(() => harness.inbox.inserted.length === 148)
-    // Those between gave way in a full queue.
+    // The entries in between were dropped by a full queue.
     harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(147), 148))
     await harness.until(() => harness.inbox.inserted.length === 276)
     expect(client.payloads()).toHaveLength(21)
   })
 
-  test('are sent once the last one has come, before its answer or after it: the next connection is not owed them', async () => {
+  test('are confirmed once the last one is delivered, before or after its write is acknowledged', async () => {
     for (const answeredFirst of [true, false]) {
       const harness = await setup(2)
       const client = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
@@ -345,7 +345,7 @@ describe('retained messages of a persistent session', () => {
     expect(client.payloads()).toEqual(['queued', 'old 0', 'old 2'])
   })
 
-  test('what came behind newer ones into its queue is not sent, and is as good as sent', async () => {
+  test('queued behind a newer live message are acknowledged without being sent', async () => {
     const harness = await setup(3)
     const client = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
     await subscribe(client, 'r/#', 1)
@@ -358,18 +358,18 @@ describe('retained messages of a persistent session', () => {
     const retained = harness.inbox.inserted.map(({ message }, i): FeedEntry => {
       return { ...plain, sequence: 3 + i, packetId: 4 + i, message, retain: true, standing: true }
     })
-    // An older one of another publisher, behind the newer one, takes nothing back.
+    // An older message from another publisher, after the newer one, does not lower the recorded time.
     harness.inbox.sinks.get('p')!.entries([live(1, 2000), live(2, 500), ...retained])
     await harness.until(() => client.arrived().filter(({ type }) => type === 'publish').length === 4)
     await harness.settle()
     expect(client.payloads()).toEqual(['live 2000', 'live 500', 'old 0', 'old 2'])
     expect(harness.inbox.acknowledged).toEqual(['p 4'])
-    // Published with RETAIN as any other: all of them come, whatever their times.
+    // Live messages with RETAIN are always delivered, whatever their timestamps.
     harness.inbox.sinks.get('p')!.entries([{ ...live(6, 900), retain: true }])
     await harness.until(() => client.payloads().includes('live 900'))
   })
 
-  test('published after SUBACK come once, also to who left before it was looked what is retained', async () => {
+  test('published after SUBACK arrive once, even if the client left before the retained lookup', async () => {
     const harness = await setup(0)
     const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
     const before = await harness.connect(session)
@@ -395,7 +395,7 @@ describe('retained messages of a persistent session', () => {
     ])
   })
 
-  test('that an earlier connection has queued are not taken for its own, which come behind them', async () => {
+  test('queued by an earlier connection are not mistaken for those of this one', async () => {
     const harness = await setup(1)
     const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
     const before = await harness.connect(session)
@@ -415,7 +415,7 @@ describe('retained messages of a persistent session', () => {
     expect(client.payloads()).toEqual(['newer'])
   })
 
-  test('that did not all come are sent anew to the next connection', async () => {
+  test('that were not all delivered are sent again on the next connection', async () => {
     const harness = await setup(5)
     const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
     const before = await harness.connect(session)

@@ -10,7 +10,7 @@ import { LIMITS, TENANT, World } from '../../inbox/harness.ts'
 const FILTER = '$share/g/a'
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
-test('routes of an ended session that are taken back late leave a newer one in its groups', async () => {
+test('removing the routes of an ended session late leaves a newer session in its groups', async () => {
   const world = new World().start()
   const changes: RouteChange[] = []
   const dist = { change: async (change: RouteChange) => void changes.push(change) } as unknown as Dist
@@ -32,7 +32,7 @@ test('routes of an ended session that are taken back late leave a newer one in i
   expect(changes.map(({ op }) => op)).toEqual(['add', 'add'])
 })
 
-test('routes of a session that has ended are taken back when that can be done again, and given up where it never can', async () => {
+test('route removal for an ended session is retried after temporary errors, but not after permanent ones', async () => {
   const waiting: (() => void)[] = []
   const clock = { after: (_ms: number, callback: () => void) => void waiting.push(callback) as never }
   const tried: string[] = []

@@ -15,7 +15,7 @@ const acme = 'acme' as TenantId
 const QUOTA = 0x97
 
 describe('settings that change while clients are connected', () => {
-  test('hold for them within a quarter of a second', async () => {
+  test('apply within a quarter of a second', async () => {
     const harness = await new Harness({ auth }).start()
     const [own, other] = [await harness.connect({ username: 'acme' }), await harness.connect({ username: 'beta' })]
     expect([await own.subscribe('a'), await other.subscribe('a')]).toEqual([0, 0])
@@ -28,7 +28,7 @@ describe('settings that change while clients are connected', () => {
     expect([await own.subscribe('b'), await other.subscribe('c')]).toEqual([0, QUOTA])
   })
 
-  test('but for what CONNACK has told them, which holds until their next CONNECT', async () => {
+  test('do not change the values announced in CONNACK until the next CONNECT', async () => {
     const harness = await new Harness({ auth }).start()
     const before = await harness.connect({ username: 'acme' })
     harness.settings.set(acme, { retainEnabled: false, filtersPerSessionMax: 1 })
@@ -60,14 +60,14 @@ describe('wills of clients that a node disconnects', () => {
     return harness.inbox.discarded.sort()
   }
 
-  test('are published, as MQTT says', async () => expect(await stop(true)).toEqual([]))
+  test('are published by default, as MQTT requires', async () => expect(await stop(true)).toEqual([]))
 
-  test('are withdrawn where the tenant expects them back; others are published', async () => {
+  test('are discarded if the tenant has willOnShutdown off, and others are still published', async () => {
     expect(await stop(false)).toEqual(['moved', 'stays'])
   })
 })
 
-test('a publisher over a quota is told; of a 3.x one, which cannot be, the connection ends: an ack would be a lie', async () => {
+test('a publish over a quota gets a negative ack in MQTT 5, and closes a 3.x connection', async () => {
   const harness = await new Harness({ settings: { queueFanoutMax: 1 } }).start()
   for (const clientId of ['a', 'b']) {
     await harness.subscriber('t', 1, { clientId, properties: { sessionExpiryInterval: 60 } })

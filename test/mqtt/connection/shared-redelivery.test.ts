@@ -6,13 +6,13 @@ function publishesAt(client: Client) {
   return client.arrived().filter((packet) => packet.type === 'publish')
 }
 
-/** What came, acknowledged. */
+/** Acknowledges the received messages and returns their payloads. */
 function take(client: Client): string[] {
   for (const { packetId } of publishesAt(client)) client.ack('puback', packetId)
   return client.payloads()
 }
 
-test('what a member of a group has not acknowledged goes to another one as it leaves; what was begun at QoS 2 to nobody', async () => {
+test('when a member leaves, its unacknowledged messages go to another member, except started QoS 2 exchanges', async () => {
   const harness = await new Harness().start()
   const leaves = await harness.subscriber('$share/g/t', 2, { properties: { receiveMaximum: 3 } })
   const publisher = await harness.connect()
@@ -30,7 +30,7 @@ test('what a member of a group has not acknowledged goes to another one as it le
   expect(stays.payloads()).toEqual(['sent', 'waiting', 'waiting too'])
 })
 
-test('what a member leaves behind has as much time left as it had there', async () => {
+test('a redelivered message keeps its remaining expiry interval', async () => {
   const harness = await new Harness().start()
   const leaves = await harness.subscriber('$share/g/t', 1)
   const publisher = await harness.connect()
@@ -45,7 +45,7 @@ test('what a member leaves behind has as much time left as it had there', async 
   expect(stays.payloads()).toEqual([])
 })
 
-test('what cannot go to anybody now is tried again', async () => {
+test('a failed redelivery is retried', async () => {
   const harness = await new Harness().start()
   const leaves = await harness.subscriber('$share/g/t', 1)
   const stays = await harness.subscriber('$share/g/t', 1)
@@ -63,7 +63,7 @@ test('what cannot go to anybody now is tried again', async () => {
   expect([kept, ...stays.payloads()].sort()).toEqual(['one', 'two'])
 })
 
-test('a member of an ordered group that acknowledges nothing for long gives its publishers to others, until it does', async () => {
+test('a member of an ordered group that stops acknowledging is suspended until it acknowledges again', async () => {
   const harness = await new Harness({ settings: { groupSilenceSecondsMax: 3 } }).start()
   const properties = { receiveMaximum: 2 }
   const members = [
@@ -91,7 +91,7 @@ test('a member of an ordered group that acknowledges nothing for long gives its 
   expect([stuck!.payloads(), take(quick!)]).toEqual([['5'], []])
 })
 
-test('the only member of an ordered group keeps what it has, however long it takes, until another one comes', async () => {
+test('the only member of an ordered group keeps its messages until another member joins', async () => {
   const harness = await new Harness({ settings: { groupSilenceSecondsMax: 3 } }).start()
   const slow = await harness.subscriber('$oshare/g/t', 1)
   const publisher = await harness.connect()

@@ -10,7 +10,7 @@ const numbers = (payloads: readonly string[]) => payloads.map((payload) => Numbe
 const upTo = (count: number) => Array.from({ length: count }, (_, i) => i)
 
 describe('a client that stops reading', () => {
-  test('loses QoS 0 at its bound, counted and told, and nobody else does', async () => {
+  test('loses QoS 0 at its buffer limit, which is counted and reported, and other clients lose nothing', async () => {
     const harness = await new Harness({ options: { outputBytesPerConnectionMax: 64 * KIB } }).start()
     const slow = await harness.subscriber('t')
     const slow3 = await harness.subscriber('t', 0, { version: 4 })
@@ -38,14 +38,14 @@ describe('a client that stops reading', () => {
     for (const { transport } of stuck) transport.drain()
     const arrived = stuck.map((client) => numbers(client.payloads()))
     expect(arrived.reduce((sum, { length }) => sum + length, 0) + lost).toBe(900)
-    // What it got is a beginning, whole and in order; afterwards it is served again.
+    // It got a complete prefix of the messages in order, and is served again afterwards.
     for (const got of arrived) expect(got).toEqual(upTo(got.length))
     publisher.publish('t', 'fresh')
     await harness.settle()
     for (const client of stuck) expect(client.payloads()).toEqual(['fresh'])
   })
 
-  test('keeps QoS 1 and 2 waiting within the bound of its queue, then loses them by name', async () => {
+  test('has QoS 1 and 2 queued up to the limit, and then dropped with a reason', async () => {
     const harness = await new Harness({
       options: { outputBytesPerConnectionMax: 64 * KIB },
       settings: { queueBytesMax: 64 * KIB },
@@ -69,7 +69,7 @@ describe('a client that stops reading', () => {
     expect(harness.eventsOf('message.dropped').every(({ detail }) => detail.reason === 'queue-full')).toBe(true)
   })
 
-  test('and reads again is noticed, also where its socket does not tell', async () => {
+  test('is served again when it resumes, even without a drain event', async () => {
     const harness = await new Harness({ options: { outputBytesPerConnectionMax: 64 * KIB } }).start()
     const slow = await harness.subscriber('t', 1)
     const publisher = await harness.connect()
@@ -85,11 +85,11 @@ describe('a client that stops reading', () => {
     expect(numbers(slow.payloads())).toEqual([1])
   })
 
-  test('is still told that its connection ends', async () => {
+  test('still gets a DISCONNECT when its connection is closed', async () => {
     const harness = await new Harness().start()
     const slow = await harness.connect()
     slow.transport.stuck = true
-    slow.transport.send(Buffer.from([0x82, 2, 0, 1])) // a SUBSCRIBE of nothing
+    slow.transport.send(Buffer.from([0x82, 2, 0, 1])) // a SUBSCRIBE without filters
     await harness.settle()
     slow.transport.drain()
     expect((await slow.expect('disconnect')).reasonCode).toBe(0x81)
@@ -123,7 +123,7 @@ describe('a quick client', () => {
 })
 
 describe('all clients together', () => {
-  test('hold a bounded number of bytes: those with most are closed (0x97), newcomers are refused (0x89)', async () => {
+  test('have a buffer limit: the largest are closed (0x97) and new clients are refused (0x89)', async () => {
     const options = { outputBytesPerConnectionMax: 512 * KIB, heldBytesMax: 1024 * KIB }
     const harness = await new Harness({ options }).start()
     const subscribers = await Promise.all([1, 2, 3].map(() => harness.subscriber('t')))
@@ -151,7 +151,7 @@ describe('all clients together', () => {
     expect((await harness.begin().expect('connack')).reasonCode).toBe(0)
   })
 
-  test('a process that has no file left to ask for its memory by goes on, and takes nobody more (0x89)', async () => {
+  test('a process without a file descriptor to read its memory use keeps running and refuses new clients (0x89)', async () => {
     const harness = await new Harness({ options: { processBytesMax: 2 ** 50 } }).start()
     const client = await harness.subscriber('t')
     const rss = vi.spyOn(process.memoryUsage, 'rss').mockImplementation(() => {
@@ -167,7 +167,7 @@ describe('all clients together', () => {
     await harness.connect()
   })
 
-  test('a client whose answer is awaited is read one packet at a time', async () => {
+  test('a client that waits for an asynchronous decision is read one packet at a time', async () => {
     const pending: (() => void)[] = []
     const publish = () => new Promise<boolean>((resolve) => pending.push(() => resolve(true)))
     const permissions = { all: false, publish, subscribe: () => true, receive: () => true }

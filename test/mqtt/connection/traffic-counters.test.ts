@@ -42,7 +42,7 @@ test('messages are counted by tenant, QoS and direction, as they are on the wire
   expect(figure('subscribes_total', { tenant: 'bob', session: 'transient' })).toBe(1)
   expect(figure('received_messages_total', { tenant: 'bob' })).toBeNaN()
   expect(figure('sent_messages_total', { tenant: 'bob' })).toBeNaN()
-  // The node's own are the sums.
+  // The node's metrics are the sums over all tenants.
   expect(harness.metric('flockmq_mqtt_publish_received_total', { qos: '0' })).toBe(3)
   expect(harness.metric('flockmq_mqtt_publish_sent_total', { qos: '0' })).toBe(7)
 })
@@ -100,7 +100,7 @@ test('tenants beyond the bound are counted together', () => {
   expect(traffic.sum(({ receivedBytes }) => receivedBytes[0]!)).toBe(60)
 })
 
-test('tenants that have gone leave their names to others, and stay in the sums', () => {
+test('idle tenants are evicted to make room, and stay in the node totals', () => {
   const traffic = new TenantTraffic(3)
   const of = (name: string) => traffic.of(name as TenantId)
   const ticks = (count: number) => {

@@ -3,7 +3,7 @@ import { REASON } from '../../../src/mqtt/codec/index.ts'
 import { willOf } from '../session/values.ts'
 import { type Client, Harness } from './harness.ts'
 
-/** A client with a will that is not read any more. */
+/** Creates a client with a will whose reads are paused. */
 async function unread(version: 4 | 5 = 5) {
   const harness = await new Harness({ settings: { publishesPerSecondMax: 1 } }).start()
   const client = await harness.connect({ clientId: 'c', will: willOf(), version })
@@ -16,21 +16,21 @@ const disconnect = (client: Client, reasonCode: number = REASON.SUCCESS) =>
   client.send({ type: 'disconnect', reasonCode, properties: {} })
 
 describe('a DISCONNECT that waits unread when the node ends the connection', () => {
-  test.each([4, 5] as const)('withdraws the will, version %i, as the client comes again', async (version) => {
+  test.each([4, 5] as const)('discards the will when the client reconnects, version %i', async (version) => {
     const { harness, client } = await unread(version)
     disconnect(client)
     await harness.connect({ clientId: 'c' })
     expect(harness.inbox.discarded).toEqual(['c'])
   })
 
-  test('withdraws it as the node stops', async () => {
+  test('discards the will when the node stops', async () => {
     const { harness, client } = await unread()
     disconnect(client)
     await harness.server.stop()
     expect(harness.inbox.discarded).toEqual(['c'])
   })
 
-  test('withdraws it where the connection breaks', async () => {
+  test('discards the will when the connection breaks', async () => {
     const { harness, client } = await unread()
     client.transport.paused = false
     disconnect(client) // It was read, and waits behind the publishes.
@@ -39,7 +39,7 @@ describe('a DISCONNECT that waits unread when the node ends the connection', () 
     expect(harness.inbox.discarded).toEqual(['c'])
   })
 
-  test('does not where it asks for the will', async () => {
+  test('keeps the will if its reason code asks for that', async () => {
     const { harness, client } = await unread()
     disconnect(client, REASON.DISCONNECT_WITH_WILL)
     await harness.connect({ clientId: 'c' })
@@ -47,7 +47,7 @@ describe('a DISCONNECT that waits unread when the node ends the connection', () 
   })
 })
 
-test('a client that is not read and has said nothing is lost: its will is published', async () => {
+test('the will is published if a paused client has sent no DISCONNECT', async () => {
   const { harness } = await unread()
   await harness.connect({ clientId: 'c' })
   expect([harness.inbox.calls.includes('detach c'), harness.inbox.discarded]).toEqual([true, []])

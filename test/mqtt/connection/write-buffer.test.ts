@@ -6,7 +6,7 @@ import { Output } from '../../../src/mqtt/connection/write-buffer.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { FakeTransport } from './fake-transport.ts'
 
-/** A transport whose bytes are looked at as they are. */
+/** A transport that records the raw bytes written. */
 class Sink extends FakeTransport {
   readonly written: Buffer[] = []
   writtenBytes = 0
@@ -40,7 +40,7 @@ function anyBytes(random: Random, size: number): Buffer {
 }
 
 describe('output', () => {
-  test('of one turn leaves with one write', () => {
+  test('of one turn is sent with one write', () => {
     const { output, sink, turn } = setup()
     for (const word of ['one ', 'two ', 'three']) output.append(Buffer.from(word), 0, word.length)
     expect(sink.written).toEqual([])
@@ -50,7 +50,7 @@ describe('output', () => {
     expect(output.waitingBytes).toBe(0)
   })
 
-  test('what waits behind what the client has not taken holds little more memory than its bytes', () => {
+  test('queued behind unsent bytes uses little more memory than its size', () => {
     const { output, sink, turn } = setup()
     const held = new Set<ArrayBufferLike>()
     const write = sink.write.bind(sink)
@@ -72,7 +72,7 @@ describe('output', () => {
     expect(sink.bytes).toEqual(Buffer.alloc(20_000, 'p'))
   })
 
-  test('small packets gather behind a client that takes nothing: each write would cost a hundred times as much', () => {
+  test('small packets are coalesced for a client that does not read', () => {
     const { output, sink, turn } = setup()
     sink.onDrain = () => output.drained()
     sink.stuck = true
@@ -96,7 +96,7 @@ describe('output', () => {
     expect(String(sink.bytes)).toBe('ab'.repeat(10_021))
   })
 
-  test('a transport that takes nothing within the call, as one with TLS, does not cost a slab a write', () => {
+  test('a transport that never completes writes synchronously, such as TLS, does not use one slab per write', () => {
     const queue = new FlushQueue(() => {})
     const held = new Set<ArrayBufferLike>()
     const sink = {
@@ -144,7 +144,7 @@ describe('output', () => {
     expect(sink.bytes.equals(Buffer.from(`abcde${'f'.repeat(100_000)}g`))).toBe(true)
   })
 
-  test('what was reserved and not needed is given back', () => {
+  test('the unused part of a reservation is returned', () => {
     const { output, sink, turn } = setup()
     const at = output.reserve(5)
     output.buffer!.write('ack', at)
@@ -155,7 +155,7 @@ describe('output', () => {
     expect(String(sink.bytes)).toBe('ack!')
   })
 
-  test('after its end nothing is written, and nothing is held', () => {
+  test('after close, nothing is written or buffered', () => {
     const { output, sink, queue, turn } = setup()
     output.append(Buffer.from('lost'), 0, 4)
     output.close()
@@ -167,12 +167,12 @@ describe('output', () => {
     expect(output.isFull(1, 4)).toBe(false)
   })
 
-  test('is full only where the client has not taken what went before', () => {
+  test('is full only if the client has not read earlier output', () => {
     const { output, sink } = setup()
     output.append(Buffer.alloc(90), 0, 90)
     expect(output.isFull(10, 100)).toBe(false)
     expect(sink.written).toEqual([])
-    expect(output.isFull(11, 100)).toBe(false) // written now, and taken at once
+    expect(output.isFull(11, 100)).toBe(false) // flushed now, and accepted synchronously
     expect(sink.bytes.length).toBe(90)
     expect(output.isFull(1000, 100)).toBe(false)
     sink.stuck = true
@@ -184,7 +184,7 @@ describe('output', () => {
     expect(output.isFull(11, 100)).toBe(false) // seen without a drain event
   })
 
-  test('tells when there is room again', () => {
+  test('calls back when buffer space is free again', () => {
     const { output, sink, turn } = setup()
     let told = 0
     output.onRoom = () => told++

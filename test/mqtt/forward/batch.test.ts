@@ -16,7 +16,7 @@ function publicationOf(message: Message): Publication {
   return publication
 }
 
-/** What a batch says, in lines. */
+/** Decodes a batch into one line per record. */
 function read(batch: Buffer): string[] {
   const reader = new BatchReader()
   if (!reader.begin(batch)) return ['no batch']
@@ -41,7 +41,7 @@ function read(batch: Buffer): string[] {
   }
 }
 
-test('a batch brings topics once, and messages with all that belongs to them', () => {
+test('a batch encodes each topic once, and messages with all their fields', () => {
   const writer = new BatchWriter(7, 60_000)
   const [a, b] = [topicOf(nameOf('a/ü', ['a/+', '#'])), topicOf(nameOf('b'))]
   expect(writer.empty).toBe(true)
@@ -67,7 +67,7 @@ test('a batch brings topics once, and messages with all that belongs to them', (
     `message 0 pü @0 q1 force e4000000000 [0101] ${'x'.repeat(30)}`,
     'packets 1 pü @9 v5 x3 packets',
   ])
-  // The next one begins anew.
+  // The next batch starts with no topics and no publisher.
   writer.add(b, publicationOf(messageOf({ payload: 'two', publisher: 'pü' })))
   expect(read(Buffer.from(writer.take()))).toEqual([
     '{"tenant":"t","topic":"b","filters":["b"],"group":null}',
@@ -76,7 +76,7 @@ test('a batch brings topics once, and messages with all that belongs to them', (
   expect(writer.empty).toBe(true)
 })
 
-test('a batch takes what fits, and a large message alone', () => {
+test('a batch is limited in size, and a larger message gets a batch of its own', () => {
   const writer = new BatchWriter(1, 1_000)
   const topic = topicOf(nameOf('a'))
   const small = publicationOf(messageOf({ payload: 'x'.repeat(100) }))
@@ -95,7 +95,7 @@ test('a batch takes what fits, and a large message alone', () => {
   expect(read(Buffer.from(writer.take()))[1]).toContain('y'.repeat(5_000))
 })
 
-test('a block names a group and its filter; one that does not make sense is none', () => {
+test('a topic block encodes a group and its filter, and a malformed block is rejected', () => {
   const group = { name: 'g', ordered: true }
   const names = { tenant: 't', topic: 'a', filters: ['+'], group }
   expect(readTopicBlock(Buffer.from(topicBlock(names)))).toEqual(names)
@@ -114,7 +114,7 @@ test('a block names a group and its filter; one that does not make sense is none
   expect(readTopicBlock(Buffer.from([9, ...topicBlock(names).subarray(1)]))).toBeNull()
 })
 
-describe('bytes of anybody', () => {
+describe('arbitrary input', () => {
   const random = seededRandom(1)
   const writer = new BatchWriter(1, 60_000)
   for (let i = 0; i < 20; i++) {
@@ -127,7 +127,7 @@ describe('bytes of anybody', () => {
   }
   const good = Buffer.from(writer.take())
 
-  test('cut short anywhere: an end or bad, never a throw', () => {
+  test('truncated at any byte never throws', () => {
     const whole = read(good)
     for (let end = 0; end < good.length; end++) {
       const lines = read(Buffer.from(good.subarray(0, end)))
@@ -137,7 +137,7 @@ describe('bytes of anybody', () => {
     }
   })
 
-  test('changed anywhere: never a throw, never out of the batch', () => {
+  test('corrupted at any byte never throws or reads out of bounds', () => {
     for (let i = 0; i < Number(process.env.FUZZ ?? 5_000); i++) {
       const bytes = Buffer.from(good)
       for (let j = 0; j <= random.below(4); j++) bytes[random.below(bytes.length)] = random.below(256)
@@ -151,7 +151,7 @@ describe('bytes of anybody', () => {
     }
   })
 
-  test('of another format: not read', () => {
+  test('of an unknown format is rejected', () => {
     for (const bytes of [Buffer.alloc(0), Buffer.from([1, 0]), Buffer.from([2, ...good.subarray(1)])]) {
       expect(read(bytes)).toEqual(['no batch'])
     }
@@ -161,7 +161,7 @@ describe('bytes of anybody', () => {
   })
 })
 
-test('a cache by bytes keeps what fits, finds nothing else', () => {
+test('the byte cache is bounded and never returns a wrong value', () => {
   const cache = new ByteCache<number>(64)
   const random = seededRandom(3)
   const key = (i: number) => Buffer.from(`key ${i}`)

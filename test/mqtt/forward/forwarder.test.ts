@@ -39,7 +39,7 @@ describe('a message', () => {
     expect(c.figures()).toMatchObject({ received: 2, deliveries: 2 })
   })
 
-  test('is answered when it is in the buffer of the link, whether the node is heard or not', () => {
+  test('is accepted once it is buffered for the link, even if the node does not respond', () => {
     const { nodes, a, b } = three()
     nodes.wires.partition(['n1'], ['n2', 'n3'])
     const subscriber = b.subscribe('t/1', 's')
@@ -50,7 +50,7 @@ describe('a message', () => {
     nodes.until(() => subscriber.delivered.length === 1, 'it arrives')
   })
 
-  test('keeps publisher, properties and time; no-local holds across nodes; what expired on the way is counted', () => {
+  test('keeps its publisher, properties and timestamp, obeys No Local, and is counted if it expires in transit', () => {
     const { nodes, a, b } = three()
     const own = b.subscribe('t/1', 'me', { noLocal: true })
     const other = b.subscribe('t/1', 'other')
@@ -75,7 +75,7 @@ describe('a message', () => {
     expect(b.drops).toEqual(['expired t t/1 q1 x1'])
   })
 
-  test('reaches the subscribers of the filters that its sender matched, though the receiver knows of no route', () => {
+  test('reaches the subscribers of the filters that the sender matched, even if the receiver lacks the route', () => {
     const { nodes, a, b } = three()
     const subscriber = b.subscribe('t/#', 's')
     b.dist.blind = true
@@ -84,7 +84,7 @@ describe('a message', () => {
     nodes.until(() => subscriber.plain().length === 1, 'it arrives')
   })
 
-  test('goes to who is subscribed when it arrives', () => {
+  test('goes to the clients that are subscribed when it arrives', () => {
     const { nodes, a, b } = three()
     const first = b.subscribe('t/1', 'first')
     a.publish('t/1', 'one')
@@ -133,7 +133,7 @@ describe('a run of packets', () => {
     for (const route of remotes) route.sendPackets('p', 5, { version, buffer, start: 0, end: buffer.length, count })
   }
 
-  test('reaches those of its wire format as it is, others one by one', () => {
+  test('is copied unchanged to subscribers of the same version, and re-encoded for others', () => {
     const { nodes, a, b, c } = three()
     const plain = b.subscribe('t/1', 'plain', { version: 4 })
     send(a, [packet('1'), packet('2'), packet('3')])
@@ -150,7 +150,7 @@ describe('a run of packets', () => {
     expect(b.figures()).toMatchObject({ deliveries: 7 })
   })
 
-  test('with one that is too large for somebody goes to him without it; a stream of retained messages hears of it', () => {
+  test('skips a packet that is too large for a subscriber, and is reported to retained streams', () => {
     const { nodes, a, b, c } = three()
     const narrow = b.subscribe('t/1', 'narrow', { version: 4 })
     narrow.clientPacketBytesMax = 30
@@ -171,7 +171,7 @@ describe('a run of packets', () => {
     ['an expiry', [packet('1', 5, { properties: { messageExpiryInterval: 1 } })], 5, 1],
     ['an alias', [packet('1', 5, { properties: { topicAlias: 1 } })], 5, 1],
     ['cut short', [packet('123').subarray(0, -1)], 4, 1],
-  ] as const)('that is none is not delivered: %s', (_what, packets, version, count) => {
+  ] as const)('that is invalid is not delivered: %s', (_what, packets, version, count) => {
     const { nodes, a, b } = three()
     const subscriber = b.subscribe('t/1', 's', { version: 4 })
     send(a, [...packets], version, count)
@@ -183,7 +183,7 @@ describe('a run of packets', () => {
 })
 
 describe('a node that is', () => {
-  test('cut off costs the others nothing: QoS 0 to it is dropped beyond a bound, QoS 1 waits, and is refused in time', () => {
+  test('partitioned does not delay others: its QoS 0 is dropped at a limit, and its QoS 1 waits and times out', () => {
     const limits = { qos0BytesMax: 20_000, heldBytesMax: 40_000, waitingBytesMax: 10_000, waitMsMax: 2_000 }
     const { nodes, a, b, c } = three({ limits })
     const alive = b.subscribe('t/+', 'alive')
@@ -214,7 +214,7 @@ describe('a node that is', () => {
       1_000,
     ])
     expect(a.figures().waiting).toBe(waiting)
-    // What concerns only the one alive is not held up.
+    // Messages for the reachable node only are not delayed.
     expect(a.publish('t/2', 'free', { qos: 1 })).toEqual(['ok 1'])
     nodes.run(2_200)
     expect(told.every((list) => list.length === 1)).toBe(true)
@@ -237,7 +237,7 @@ describe('a node that is', () => {
     expect(told.flat()).toEqual(Array.from({ length: 1_000 }, () => 'ok 1'))
   })
 
-  test('gone holds nobody up, and loses what is counted', () => {
+  test('dead blocks no publisher, and its lost messages are counted', () => {
     const { nodes, a, c } = three({ limits: { heldBytesMax: 2_000 } })
     c.subscribe('t/1', 's')
     nodes.wires.partition(['n3'], ['n1'])
@@ -253,7 +253,7 @@ describe('a node that is', () => {
     expect(a.drops).toHaveLength(22)
   })
 
-  test('not known yet gets QoS 1 once it is', () => {
+  test('not known yet gets its QoS 1 messages once it joins', () => {
     const { nodes, a, b } = three()
     b.subscribe('t/1', 's')
     a.dist.changeWith(
@@ -277,7 +277,7 @@ describe('a node that is', () => {
   })
 })
 
-describe('what comes in from a node', () => {
+describe('a batch from another node', () => {
   const raw = {
     type: 'message',
     number: CHANNEL.deliver,
@@ -286,8 +286,8 @@ describe('what comes in from a node', () => {
     message: bytesCodec,
   } as const
 
-  /** A peer that sends what it likes. */
-  function stranger() {
+  /** A peer that can send arbitrary bytes. */
+  function rawPeer() {
     const nodes = new Nodes(2)
     const [a, b] = nodes.all as [DeliveryNode, DeliveryNode]
     const subscriber = b.subscribe('t/1', 's')
@@ -298,14 +298,14 @@ describe('what comes in from a node', () => {
       return original(to, channel, message)
     }
     const channelOf = () => {
-      // The channel object is the node's own: any send shows it.
+      // The channel object is private to the forwarder, so it is captured from a send.
       return raw
     }
     return { nodes, a, b, subscriber, batches, original, channelOf }
   }
 
-  test('of its earlier run is dropped and counted', () => {
-    const { nodes, a, b, subscriber, batches, original } = stranger()
+  test('is dropped and counted if it is from an earlier incarnation', () => {
+    const { nodes, a, b, subscriber, batches, original } = rawPeer()
     a.publish('t/1', 'one')
     nodes.until(() => b.figures().received === 1, 'one')
     const later = Buffer.from(batches[0]!)
@@ -320,8 +320,8 @@ describe('what comes in from a node', () => {
     expect(subscriber.plain()).toEqual(['one', 'one', 'known no more'])
   })
 
-  test('cannot be read: it is counted, what comes next is read', () => {
-    const { nodes, a, b, subscriber, batches, original } = stranger()
+  test('is counted if it is malformed, and later batches are still read', () => {
+    const { nodes, a, b, subscriber, batches, original } = rawPeer()
     a.publish('t/1', 'one')
     nodes.until(() => b.figures().received === 1, 'one')
     const [good] = batches

@@ -13,7 +13,7 @@ function three(options: ConstructorParameters<typeof Nodes>[1] = {}) {
 const counts = (...members: FakeSubscriber[]) =>
   members.map((member) => member.delivered.length + member.plain().length)
 
-test('one member gets a message: of this node while it has room, else of another one', () => {
+test('a message goes to one member: a local one with capacity, or else a remote one', () => {
   const { nodes, a, b, c } = three()
   const here = a.join('g', 't/1', 'here')
   const there = [b.join('g', 't/1', 'b1'), b.join('g', 't/1', 'b2'), c.join('g', 't/1', 'c1')]
@@ -30,7 +30,7 @@ test('one member gets a message: of this node while it has room, else of another
   expect(a.figures()).toMatchObject({ asks: 0, asked: 200, asked_again: 0 })
 })
 
-test('members of all nodes get their share where the tenant wants that', () => {
+test('members on all nodes get an equal share if the tenant has that strategy', () => {
   const { nodes, a, b, c } = three()
   const members = [
     a.join('g', 't/1', 'a1'),
@@ -50,7 +50,7 @@ test('members of all nodes get their share where the tenant wants that', () => {
   for (const count of [after[0]! - 400, ...after.slice(1)]) expect(Math.abs(count - 100)).toBeLessThan(40)
 })
 
-test('a node without room says so, and another one is asked', () => {
+test('if a node has no capacity, the message is offered to another', () => {
   const { nodes, a, b, c } = three()
   const full = b.join('g', 't/1', 'full')
   const free = c.join('g', 't/1', 'free')
@@ -60,7 +60,7 @@ test('a node without room says so, and another one is asked', () => {
   expect([full.delivered, free.delivered.length]).toEqual([[], 60])
   expect(a.figures().asked_again).toBeGreaterThan(10)
   expect(a.figures().asks).toBe(0)
-  // For a moment it is not asked again; then it is.
+  // The node is skipped briefly, and then tried again.
   nodes.run(100)
   const rested = a.figures().asked_again!
   while (a.figures().asked_again === rested) {
@@ -80,7 +80,7 @@ test('a node without room says so, and another one is asked', () => {
   expect(full.delivered.length + free.delivered.length).toBe(before + 70)
 })
 
-test('where nobody has room somebody takes it all the same: here, if there is one here', () => {
+test('if no member has capacity, one is forced to take the message, preferably a local one', () => {
   const { nodes, a, b, c } = three()
   const members = [b.join('g', 't/1', 'b'), c.join('g', 't/1', 'c')]
   for (const member of members) member.room = 0
@@ -95,13 +95,13 @@ test('where nobody has room somebody takes it all the same: here, if there is on
   expect([a.drops, b.drops, c.drops]).toEqual([[], [], []])
 })
 
-test('a node whose members left is passed over', () => {
+test('a node whose members have left is skipped', () => {
   const { nodes, a, b, c } = three()
   const left = b.join('g', 't/1', 'left')
   const stays = c.join('g', 't/1', 'stays')
   nodes.wires.partition(['n1'], ['n2', 'n3'])
   for (let i = 0; i < 40; i++) a.publish('t/1', `${i}`, { qos: 2 })
-  // They leave before what was sent arrives.
+  // They leave while the messages are in flight.
   nodes.run(1)
   b.table.leave({ tenant: TENANT, group: 'g', filter: 't/1', ordered: false }, left)
   nodes.wires.heal()
@@ -110,7 +110,7 @@ test('a node whose members left is passed over', () => {
   expect([left.delivered, a.figures().asks, a.drops]).toEqual([[], 0, []])
 })
 
-test('the group inbox takes what no member here has room for, before other nodes are asked; QoS 0 goes by credit', () => {
+test('the group inbox takes QoS 1 and 2 that no local member has capacity for, and QoS 0 goes by credit', () => {
   const { nodes, a, b } = three()
   const there = b.join('g', 't/1', 'b')
   const key = { group: 'g', ordered: false } as const
@@ -156,7 +156,7 @@ test('an ordered group gives one publisher to one member, whichever node it publ
   expect(new Set(memberOf.values()).size).toBeGreaterThan(3)
 })
 
-test('an ordered group gives sessions their publishers, too, and the same ones from each node', () => {
+test('an ordered group also assigns publishers to persistent members, identically on every node', () => {
   const { nodes, a, b } = three()
   const here = a.join('g', 't/1', 'a', true)
   const member = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
@@ -173,7 +173,7 @@ test('an ordered group gives sessions their publishers, too, and the same ones f
   expect(taken[0]!.length + a.inbox.inserted.length).toBe(publishers.length)
 })
 
-test('an ordered group whose last member here has left goes on elsewhere while its route is still known', () => {
+test('an ordered group uses another node if its last local member has left but the route remains', () => {
   const { nodes, a, b } = three()
   const stays = b.join('g', 't/1', 'stays', true)
   const member = { kind: 'node', node: a.name, count: 1 } as const
@@ -184,7 +184,7 @@ test('an ordered group whose last member here has left goes on elsewhere while i
   expect(stays.delivered).toHaveLength(10)
 })
 
-test('an ordered group passes over a member that rests, on whichever node it is, unless all do', () => {
+test('an ordered group skips a suspended member on any node, unless all are suspended', () => {
   const { nodes, a, b, c } = three()
   const key = { tenant: TENANT, group: 'g', filter: 't/1', ordered: true }
   const members = [b.join('g', 't/1', 'b1', true), b.join('g', 't/1', 'b2', true), c.join('g', 't/1', 'c', true)]
@@ -204,7 +204,7 @@ test('an ordered group passes over a member that rests, on whichever node it is,
   expect(send()).toEqual([true, false, false])
 })
 
-test('an ordered group gives the publishers of a node that is gone to others before its routes are taken back', () => {
+test('an ordered group reassigns the publishers of a dead node before its routes are removed', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'b', true)
   const lives = c.join('g', 't/1', 'c', true)
@@ -214,7 +214,7 @@ test('an ordered group gives the publishers of a node that is gone to others bef
   expect([lives.delivered.length, a.drops]).toEqual([20, []])
 })
 
-test('what is under way to a node that dies goes to another member of an ordered group, but QoS 2, which may be there', () => {
+test('when a node dies, its in-flight QoS 1 goes to another member of an ordered group, but its QoS 2 does not', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'dies', true)
   const lives = c.join('g', 't/1', 'lives', true)
@@ -234,7 +234,7 @@ test('what is under way to a node that dies goes to another member of an ordered
   expect(numbers).toEqual(numbers.toSorted((x, y) => x - y))
 })
 
-test('what is under way to a node that the last member of an ordered group has left goes to another one, in time', () => {
+test('messages in flight to a node whose last ordered member has left are redirected promptly', () => {
   const { nodes, a, b, c } = three()
   const [leaves, stays] = [b.join('g', 't/1', 'b', true), c.join('g', 't/1', 'c', true)]
   nodes.wires.partition(['n1'], ['n2'])
@@ -251,7 +251,7 @@ test('what is under way to a node that the last member of an ordered group has l
   expect([leaves.delivered, b.drops, c.drops]).toEqual([[], [], []])
 })
 
-test('what finds no member of an ordered group at a second node either is given up and counted', () => {
+test('a redirected message that finds no member on the second node is dropped and counted', () => {
   const { nodes, a, b, c } = three()
   for (const { name } of [b, c]) {
     const receiver = {
@@ -267,7 +267,7 @@ test('what finds no member of an ordered group at a second node either is given 
   expect([...b.drops, ...c.drops]).toEqual(Array.from({ length: 10 }, () => 'unroutable t t/1 q1 x1'))
 })
 
-test('what comes to the inbox of a group as its last session leaves goes to a member without one', () => {
+test('a message for a group inbox whose last session is leaving goes to a clean member', () => {
   const { a } = three()
   const here = a.join('g', 't/1', 'a', true)
   const member = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
@@ -282,7 +282,7 @@ test('what comes to the inbox of a group as its last session leaves goes to a me
   expect(told.flat()).toEqual(Array.from({ length: 30 }, () => 'ok 1'))
 })
 
-test('an ordered group holds its publisher up where its member is behind a full link', () => {
+test('an ordered group makes its publisher wait if its member is behind a full link', () => {
   const { nodes, a, b } = three({ limits: { heldBytesMax: 1_000 } })
   const member = b.join('g', 't/1', 'b', true)
   nodes.wires.partition(['n1'], ['n2'])
@@ -295,7 +295,7 @@ test('an ordered group holds its publisher up where its member is behind a full 
   expect(told.flat()).toEqual(Array.from({ length: 20 }, () => 'ok 1'))
 })
 
-test('when a node dies with messages under way, QoS 1 goes to another, QoS 2 is given up and counted', () => {
+test('when a node dies with messages in flight, QoS 1 goes to another node, and QoS 2 is dropped and counted', () => {
   const { nodes, a, b, c } = three()
   b.join('g', 't/1', 'dies')
   const lives = c.join('g', 't/1', 'lives')
@@ -315,7 +315,7 @@ test('when a node dies with messages under way, QoS 1 goes to another, QoS 2 is 
   expect(a.figures().asks).toBe(0)
 })
 
-test('too many under way are refused', () => {
+test('messages are refused when too many are pending', () => {
   const { nodes, a, b } = three({ groupLimits: { messagesMax: 10 } })
   const member = b.join('g', 't/1', 'b')
   const told = Array.from({ length: 15 }, () => a.publish('t/1', 'x', { qos: 1 })[0])
@@ -327,7 +327,7 @@ test('too many under way are refused', () => {
 })
 
 test.each(seeds(10))(
-  'a message for a group reaches one member, over links that break and members without room, seed=%i',
+  'a group message reaches one member despite broken links and members without capacity, seed=%i',
   (seed) => {
     const nodes = new Nodes(3, { seed })
     const { world } = nodes

@@ -33,7 +33,7 @@ class Connection implements ClaimedConnection {
   }
 }
 
-/** A publisher on the first node, a subscriber on the second one, and nothing under way between them. */
+/** Sets up a publisher on the first node and a subscriber on the second, with nothing in flight. */
 async function setup() {
   const nodes = new Nodes(3)
   const { world, wires } = nodes
@@ -50,7 +50,7 @@ async function setup() {
 }
 
 test.each(['left', 'open'])(
-  'what a publisher sent before it moved comes first; its old connection is %s',
+  'messages sent before a publisher moved arrive first; its old connection is %s',
   async (how) => {
     const { nodes, world, wires, c, first, subscriber, got } = await setup()
     first.publish('two')
@@ -67,7 +67,7 @@ test.each(['left', 'open'])(
   },
 )
 
-test('a node that is out of reach holds a publisher up for 1.5 s, and nobody who has published nothing', async () => {
+test('an unreachable node delays a moving publisher by 1.5 s, but not a client that has published nothing', async () => {
   const { nodes, world, a, c, first } = await setup()
   const silent = new Connection(nodes, a, 'q')
   await world.runUntil(() => silent.accepted, 50)
@@ -82,7 +82,7 @@ test('a node that is out of reach holds a publisher up for 1.5 s, and nobody who
   await world.runUntil(() => second.accepted, 250)
 })
 
-test('who comes back to the same node does not wait; who then moves on does', async () => {
+test('reconnecting to the same node does not wait, but a later move to another node does', async () => {
   const { nodes, world, a, c, first } = await setup()
   first.publish('two')
   first.leave()

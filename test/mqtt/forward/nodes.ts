@@ -31,7 +31,7 @@ const LINK = {
   backoffMsMax: 200,
 }
 
-/** Routes that all nodes know at once. */
+/** A route table that all nodes see immediately. */
 class SharedRoutes {
   readonly routes = new Map<string, RouteChange>()
   readonly dists: FakeDist[] = []
@@ -50,7 +50,7 @@ class SharedRoutes {
 
 /** `dist` of one node, over shared routes. */
 class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'weigh' | 'isSure'> {
-  /** It knows no routes: as a replica that is behind. */
+  /** If true, it knows no routes, like a replica that is behind. */
   blind = false
   readonly #shared: SharedRoutes
   #cached = new Map<string, TopicEntry>()
@@ -182,7 +182,7 @@ export class DeliveryNode {
     return subscriber
   }
 
-  /** Notes in the returned list what the publisher is told. */
+  /** Publishes a message. The publisher's outcome is added to the returned list. */
   publish(topic: string, payload: string, fields: Partial<Message> = {}): string[] {
     const told: string[] = []
     this.#publication.fromMessage(messageOf({ topic, payload, timestamp: 1, ...fields } as never))
@@ -252,7 +252,7 @@ export class Nodes {
     process.restart()
   }
 
-  /** One event after the other, no promises. */
+  /** Runs simulated events synchronously until `condition` holds. */
   until(condition: () => boolean, what: string, msMax = 20_000): void {
     const endMs = this.world.elapsedMs + msMax
     while (!condition()) {

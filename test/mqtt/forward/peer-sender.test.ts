@@ -26,7 +26,7 @@ function setup(limits = LIMITS) {
     ms: 0,
     /** QoS of the messages of each batch. */
     batches: [] as string[],
-    /** What the last batch was written into. */
+    /** The buffer of the last batch. */
     memory: null as WeakRef<ArrayBufferLike> | null,
     drops: [] as string[],
     pendings: 0,
@@ -70,7 +70,7 @@ function setup(limits = LIMITS) {
   return { link, broker, topic, send, told }
 }
 
-test('what is sent in a turn leaves in one batch', () => {
+test('the messages of one turn are sent in one batch', () => {
   const { link, broker, send } = setup()
   broker.joined()
   expect([send(0), send(1), send(2)]).toEqual(['accepted', 'accepted', 'accepted'])
@@ -88,7 +88,7 @@ test('what is sent in a turn leaves in one batch', () => {
   expect(link.batches.slice(2).join('')).toBe('1'.repeat(100))
 })
 
-test('to a slow node QoS 0 is dropped and counted; QoS 1 and 2 wait, in order, and are accepted when there is room', () => {
+test('for a slow node, QoS 0 is dropped and counted, and QoS 1 and 2 wait in order for capacity', () => {
   const { link, broker, send, told } = setup()
   broker.joined()
   link.buffered = 10_000
@@ -107,7 +107,7 @@ test('to a slow node QoS 0 is dropped and counted; QoS 1 and 2 wait, in order, a
   expect(link.batches).toEqual(['1', '121'])
 })
 
-test('what waits is bounded in bytes and in time, and is refused beyond', () => {
+test('waiting messages are refused above a byte limit or after a timeout', () => {
   const { link, broker, send, told } = setup()
   broker.joined()
   link.buffered = 20_000
@@ -123,7 +123,7 @@ test('what waits is bounded in bytes and in time, and is refused beyond', () => 
   expect(link.drops).toEqual(['slow-node t a q1 x1', 'slow-node t a q1 x1'])
 })
 
-test('a message of any size is taken where nothing waits', () => {
+test('a message of any size is accepted if nothing is buffered', () => {
   const { link, broker, send } = setup()
   broker.joined()
   expect(send(0, 30_000)).toBe('accepted')
@@ -159,7 +159,7 @@ test('for a node whose address is not known QoS 1 and 2 wait, QoS 0 does not', (
   expect(link.batches).toEqual(['1'])
 })
 
-test('of a node that is gone nobody waits for anything; it may come back', () => {
+test('publishers do not wait for a dead node, and the node may rejoin', () => {
   const { link, broker, send, told } = setup()
   broker.joined()
   send(0)
@@ -179,7 +179,7 @@ test('of a node that is gone nobody waits for anything; it may come back', () =>
   expect(send(1)).toBe('accepted')
 })
 
-test('a link that is closed loses what is counted', () => {
+test('messages for a closed link are dropped and counted', () => {
   const { link, broker, send } = setup()
   broker.joined()
   send(0)
@@ -189,7 +189,7 @@ test('a link that is closed loses what is counted', () => {
   expect(link.drops).toEqual(['link-lost t a q0 x1', 'link-lost t a q0 x1'])
 })
 
-test('packets go as they are, and are counted one by one where they are dropped', () => {
+test('raw packets are sent unchanged, and counted individually if dropped', () => {
   const { link, broker, topic } = setup()
   broker.joined()
   const packets = { version: 4, buffer: Buffer.alloc(90), start: 0, end: 90, count: 3 } as const
@@ -201,10 +201,10 @@ test('packets go as they are, and are counted one by one where they are dropped'
   expect(link.drops).toEqual(['slow-node t a q0 x3'])
 })
 
-test('nodes that are gone take no memory for batches, and may come back', async () => {
+test('the batch buffer of a dead node is freed, and the node may rejoin', async () => {
   const { link, broker, send } = setup()
   const heldBytes = async () => {
-    // A weak reference holds on until the end of the turn that used it.
+    // A weak reference keeps its target alive until the end of the turn that used it.
     await nextTurn()
     collectGarbage()
     return link.memory?.deref()?.byteLength ?? 0

@@ -10,7 +10,7 @@ import { messageOf } from '../session/values.ts'
 
 const SUBSCRIBERS = 60_000
 
-test('lists of subscribers are kept by topic, up to a bound in bytes', () => {
+test('subscriber lists are cached by topic, up to a byte limit', () => {
   const dist = { touch() {}, changeWith: (_: unknown, done: (error: null) => void) => done(null) }
   const table = new LocalTable(dist as unknown as Dist, 'n1', 1)
   const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -32,7 +32,7 @@ test('lists of subscribers are kept by topic, up to a bound in bytes', () => {
     writer.add({ block, batch: 0, number: 0 }, publication)
     receiver.received('n2', writer.take())
   }
-  // Some 6.6 MB each, of 64 MiB.
+  // Each list takes about 6.6 MB of the 64 MiB limit.
   for (let i = 0; i < 10; i++) publish(`t/${i}`)
   for (let i = 0; i < 10; i++) publish(`t/${i}`)
   expect(found).toBe(10)

@@ -143,7 +143,7 @@ export function dial(to: { port: number } | { path: string }, options: Partial<N
   return new Client(connect({ ...target, ...options } as NetConnectOpts))
 }
 
-/** Waits, turn by turn, until `condition` holds. */
+/** Polls once per event loop turn until `condition` holds. */
 export async function until(condition: () => unknown, what = 'condition'): Promise<void> {
   const deadline = Date.now() + 4_000
   while (!condition()) {
@@ -163,7 +163,7 @@ export interface Pem {
   key: string
 }
 
-/** Authority, server and client certificates, made by openssl once for the file that asks. */
+/** A test CA that issues server and client certificates with openssl. */
 export class Authority {
   readonly folder = mkdtempSync(join(tmpdir(), 'flockmq-certs-'))
   readonly ca: Pem

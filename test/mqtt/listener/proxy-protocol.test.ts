@@ -160,7 +160,7 @@ describe('any bytes', () => {
       return header
     })
 
-  test('never throws, and what is complete, short or malformed does not depend on how it arrives', () => {
+  test('never throws, and gives the same result however the input is split', () => {
     fc.assert(
       fc.property(fc.oneof(garbage, mutated), (input) => {
         const whole = parseProxyHeader(input)

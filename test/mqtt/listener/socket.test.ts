@@ -42,7 +42,7 @@ describe.each([
     expect(transport.write(Buffer.from('world'))).toBe(true)
     expect(transport.writableBytes).toBe(0)
     await until(() => client.received === 'world')
-    // More than Node's mark, and taken by the kernel at once all the same.
+    // Above Node's high-water mark, but still accepted synchronously by the kernel.
     expect(transport.write(Buffer.alloc(64 * 1024))).toBe(true)
     expect(listener.counters).toMatchObject({ accepted: 1, open: 1, handshaking: 0 })
     expect(context.admission.open).toBe(1)
@@ -70,7 +70,7 @@ describe.each([
     const client = dial(listener)
     const total = 12 * 1024 * 1024
     client.socket.write(Buffer.alloc(total))
-    // The kernel's buffers are full: the client cannot send more until somebody reads.
+    // The kernel's buffers are full, so the client cannot send more until the broker reads.
     let left = -1
     await until(() => {
       const stuck = left === client.socket.bytesWritten - client.socket.writableLength && seen.length === 1
@@ -89,7 +89,7 @@ describe.each([
     await until(() => seen[0]!.bytes === total)
   })
 
-  test('a client that does not read: write says so, drain tells when it took all', async () => {
+  test('write returns false for a client that does not read, and onDrain follows when it has caught up', async () => {
     const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener)
     client.socket.pause()
@@ -106,7 +106,7 @@ describe.each([
     await until(() => client.bytes === sent)
   })
 
-  test('end sends what waits, then closes; late input is thrown away and does not reset', async () => {
+  test('end flushes and then closes, and late input is discarded without a reset', async () => {
     const { listener, seen } = await open({}, { bareHandles })
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
@@ -123,7 +123,7 @@ describe.each([
     expect(client.error).toBe(null)
   })
 
-  test('a write that the kernel takes in part, made within a read, loses nothing either way', async () => {
+  test('a partial write made during a read loses no data in either direction', async () => {
     const answer = randomBytes(24 * 1024 * 1024)
     const { listener, seen } = await open({}, { bareHandles }, (entry) => {
       const { transport } = entry
@@ -146,7 +146,7 @@ describe.each([
     expect(listener.counters.open).toBe(0)
   })
 
-  test('a pause outlasts a write that has to wait, and so does an end', async () => {
+  test('a pause and an end both survive a blocked write', async () => {
     const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
     const client = dial(listener)
     await new Promise((resolve) => client.socket.write('unread', resolve))
@@ -163,7 +163,7 @@ describe.each([
     expect(other.bytes).toBe(size)
   })
 
-  test('what is written to a closed connection never reaches the one that got its number', async () => {
+  test('a write to a closed connection never reaches a new one with the same file descriptor', async () => {
     const { listener, seen } = await open({}, { bareHandles })
     const first = Array.from({ length: 8 }, () => dial(listener))
     await until(() => seen.length === 8)
@@ -181,7 +181,7 @@ describe.each([
     expect(second.map(({ received }) => received)).toEqual(second.map(() => 'own'))
   })
 
-  test('a write to a client that has reset closes, after the call', async () => {
+  test('a write to a client that has reset closes the transport asynchronously', async () => {
     const { listener, seen } = await open({}, { bareHandles }, ({ transport }) => transport.pause())
     const client = dial(listener)
     await until(() => seen.length === 1 && client.socket.readyState === 'open')
@@ -217,7 +217,7 @@ describe.each([
     expect(seen[0]!.text()).toBe('bye')
   })
 
-  test('limits: connections of the process, of the listener, and a second', async () => {
+  test('connection limits apply per process, per listener and per second', async () => {
     const admission = new Admission(2)
     const { listener, seen } = await open({}, { admission, bareHandles })
     const clients = [dial(listener), dial(listener)]
@@ -270,7 +270,7 @@ describe('the internal hook', () => {
     },
   }
 
-  test('works on this Node: all reads come in one buffer', async () => {
+  test('works on this Node version: all reads share one buffer', async () => {
     const buffers = new Set<ArrayBufferLike>()
     const { listener, seen } = await open({}, {}, ({ transport }) => {
       const record = transport.onData
@@ -285,13 +285,13 @@ describe('the internal hook', () => {
     expect([...buffers].map((buffer) => buffer.byteLength)).toEqual([64 * 1024])
   })
 
-  test('is left alone where a Node has other internals', () => {
+  test('is not installed if Node has different internals', () => {
     for (const server of [{}, { _handle: null }, { _handle: { onconnection: 1 } }]) {
       expect(hookAccept(server as unknown as Server, hooks)).toBe(false)
     }
   })
 
-  test('opens connections when there is time, and leaves the kernel to hold those beyond 256', () => {
+  test('paces accepted connections, and leaves those beyond 256 in the kernel backlog', () => {
     const paced: (() => void)[] = []
     let refused = 0
     const handle: { onconnection?: (status: number, client: object) => void } = { onconnection: () => {} }
@@ -305,7 +305,7 @@ describe('the internal hook', () => {
     expect([paced.length, refused]).toEqual([1, 300])
   })
 
-  test('gives back what it cannot read from: errors, and handles without the method', () => {
+  test('passes errors and unsupported handles back to Node', () => {
     const calls: unknown[][] = []
     const handle = { onconnection: (...args: unknown[]) => calls.push(args) }
     expect(hookAccept({ _handle: handle } as unknown as Server, hooks)).toBe(true)
@@ -320,7 +320,7 @@ describe('the internal hook', () => {
 })
 
 describe('lingering', () => {
-  test('end does not wait for ever for a client that never closes', async () => {
+  test('end times out if the client never closes', async () => {
     const { listener, seen } = await open()
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
@@ -408,19 +408,22 @@ describe('PROXY protocol', () => {
 })
 
 describe('unix', () => {
-  test.each([true, false])('bytes pass, and the file goes with the listener', async (bareHandles) => {
-    const path = join(temporaryFolder(), 'mqtt.sock')
-    const { listener, seen } = await open({ type: 'unix', path }, { bareHandles })
-    expect(listener.address).toBe(path)
-    const client = dial({ path })
-    client.socket.write('hello')
-    await until(() => seen[0]?.text() === 'hello')
-    expect(seen[0]!.info).toMatchObject({ type: 'unix', remoteAddress: '', remotePort: 0 })
-    seen[0]!.transport.end(Buffer.from('bye'))
-    await until(() => client.received === 'bye' && client.closed)
-    await listener.close()
-    expect(existsSync(path)).toBe(false)
-  })
+  test.each([true, false])(
+    'bytes pass, and the socket file is removed when the listener closes',
+    async (bareHandles) => {
+      const path = join(temporaryFolder(), 'mqtt.sock')
+      const { listener, seen } = await open({ type: 'unix', path }, { bareHandles })
+      expect(listener.address).toBe(path)
+      const client = dial({ path })
+      client.socket.write('hello')
+      await until(() => seen[0]?.text() === 'hello')
+      expect(seen[0]!.info).toMatchObject({ type: 'unix', remoteAddress: '', remotePort: 0 })
+      seen[0]!.transport.end(Buffer.from('bye'))
+      await until(() => client.received === 'bye' && client.closed)
+      await listener.close()
+      expect(existsSync(path)).toBe(false)
+    },
+  )
 
   test('a socket that a crashed process left is removed', async () => {
     const path = join(temporaryFolder(), 'mqtt.sock')
@@ -455,7 +458,7 @@ describe('unix', () => {
 })
 
 describe('listening', () => {
-  test('a taken port is one clear sentence, and what was opened before is closed again', async () => {
+  test('a port in use gives a clear error, and listeners opened earlier are closed again', async () => {
     const taken = await listen()
     const port = (taken.address() as { port: number }).port
     const free = await listen()
@@ -476,7 +479,7 @@ describe('listening', () => {
     })
   })
 
-  test('several by name', async () => {
+  test('several named listeners open together', async () => {
     const path = join(temporaryFolder(), 's')
     const names: string[] = []
     const listeners = await openListeners(
@@ -496,7 +499,7 @@ describe('listening', () => {
 })
 
 describe('a token bucket', () => {
-  test('lets in what its rate allows, and one second of it at once', () => {
+  test('allows its average rate, with one second of burst', () => {
     const bucket = new TokenBucket(10, 0)
     const taken = (nowMs: number) => {
       let count = 0
@@ -531,6 +534,6 @@ async function leaveSocket(path: string): Promise<void> {
   try {
     execFileSync(process.execPath, ['-e', script])
   } catch {
-    // Killed, as asked.
+    // The process killed itself, as intended.
   }
 }

@@ -10,13 +10,13 @@ import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryFolder, until } from './harness.ts'
 
 const authority = new Authority()
-const stranger = new Authority('Somebody Else')
+const otherAuthority = new Authority('Somebody Else')
 const server = authority.issue('server', '/CN=broker')
 const device = authority.issue('device', '/C=DE/O=acme/OU=plant/CN=device-1')
-const foreign = stranger.issue('foreign', '/CN=foreign')
+const foreign = otherAuthority.issue('foreign', '/CN=foreign')
 afterAll(() => {
   authority.remove()
-  stranger.remove()
+  otherAuthority.remove()
 })
 
 const SERVER: TlsOptions = { ...NO_TLS, ...server }
@@ -62,14 +62,14 @@ describe('tls', () => {
     expect(listener.counters).toMatchObject({ open: 0, handshaking: 0, tlsFailed: 0 })
   })
 
-  test('keys are exchanged on curves, never in the fields that cost a hundred times as much', async () => {
+  test('key exchange uses elliptic curves, never the much slower finite-field groups', async () => {
     const { listener } = await open({ type: 'tls', tls: SERVER })
     expect(await groupsServed(listener.port)).toEqual(CURVES)
     await listener.reloadCertificates()
     expect(await groupsServed(listener.port)).toEqual(CURVES)
   })
 
-  test('a client without ALPN is let in, one that offers something else is not, nor TLS 1.1', async () => {
+  test('a client without ALPN is accepted, but another ALPN protocol and TLS 1.1 are refused', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: SERVER })
     new TlsClient(listener.port, { ALPNProtocols: [] })
     await until(() => seen.length === 1)
@@ -121,7 +121,7 @@ describe('tls', () => {
     expect(seen.length).toBe(1)
   })
 
-  test('where none is required, an unverified certificate counts as none', async () => {
+  test('an unverified certificate counts as absent if none is required', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: { ...MUTUAL, requireClientCert: false } })
     new TlsClient(listener.port, pem(foreign))
     await until(() => seen.length === 1)
@@ -145,7 +145,7 @@ describe('tls', () => {
     expect(seen[1]!.info.certificate?.commonName).toBe('device-1')
   })
 
-  test('a certificate that has ended meanwhile lets nobody in with a session that is resumed', async () => {
+  test('a TLS session cannot be resumed after its client certificate has expired', async () => {
     let laterMs = 0
     const clock: Clock = { ...systemClock, now: () => systemClock.now() + laterMs }
     const { listener, seen } = await open({ type: 'tls', tls: MUTUAL }, { clock })
@@ -161,7 +161,7 @@ describe('tls', () => {
     expect([listener.counters.tlsFailed, seen.length]).toEqual([1, 1])
   })
 
-  test('a field that a certificate names several times is none: whose it is cannot be told', async () => {
+  test('a subject field that occurs more than once is ignored as ambiguous', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: { ...MUTUAL, tenantFromCert: 'o' } })
     new TlsClient(listener.port, pem(authority.issue('two', '/O=acme/O=umbrella/CN=device-1')))
     await until(() => seen.length === 1)
@@ -174,7 +174,7 @@ describe('tls', () => {
     await until(() => listener.counters.handshaking === 1)
     const client = new TlsClient(listener.port)
     await until(() => listener.counters.handshaking === 2)
-    // One that came later, where nobody is silent, is through.
+    // A client on a listener without silent clients gets through meanwhile.
     const free = await open({ type: 'tls', tls: SERVER })
     new TlsClient(free.listener.port)
     await until(() => free.seen.length === 1)
@@ -187,7 +187,7 @@ describe('tls', () => {
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 1, handshaking: 0, open: 1 })
   })
 
-  test('silent clients keep nobody out', async () => {
+  test('silent clients do not block others', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: SERVER }, { handshakesMax: 2 })
     const silent = [dial(listener), dial(listener)]
     await until(() => listener.counters.handshaking === 2)
@@ -208,7 +208,7 @@ describe('tls', () => {
     [7, 1],
     [16, 3],
     [100, 4],
-  ])('hellos that come all at once are computed turn by turn: after %i ms, %i', async (turnMs, most) => {
+  ])('simultaneous ClientHellos are spread over turns: after a turn of %i ms, %i start', async (turnMs, most) => {
     const clock = new ManualClock()
     const { listener } = await open({ type: 'tls', tls: SERVER }, { clock })
     const given = vi.spyOn(Server.prototype, 'emit')
@@ -224,11 +224,11 @@ describe('tls', () => {
       await new Promise(setImmediate)
       byTurn.push(begun() - before)
     }
-    // This test's turn ends before the listener's: the first handshake and the next ones may be in one.
+    // This test's turn ends before the listener's, so the first count may include two of the listener's turns.
     expect(Math.max(...byTurn.filter((count) => count > 0).slice(1))).toBe(most)
   })
 
-  test('who leaves before its hello, or right behind it, leaves nothing', async () => {
+  test('a client that leaves before or just after its ClientHello leaks nothing', async () => {
     const { listener } = await open({ type: 'tls', tls: SERVER }, { clock: new ManualClock() })
     dial(listener).socket.end()
     dial(listener).socket.end(Buffer.of(0x16))
@@ -250,7 +250,7 @@ describe('tls', () => {
   })
 })
 
-/** At once: whoever looks meanwhile finds no half of it. */
+/** Replaces a file atomically, so that a concurrent check never sees half of it. */
 function replaceFile(path: string, by: string): void {
   copyFileSync(by, `${path}.new`)
   renameSync(`${path}.new`, path)
@@ -303,7 +303,7 @@ describe('certificates', () => {
     expect(listener.counters.certificateReloadsFailed).toBe(1)
   })
 
-  test('one that has ended is named in the log, when it is read first and when it replaces another', async () => {
+  test('an expired certificate is logged at start and at reload', async () => {
     const warnings: string[] = []
     const logger = { ...listenerContext().logger, warn: (_: object, message: string) => warnings.push(message) }
     const clock: Clock = { ...systemClock, now: () => systemClock.now() + 3 * 86_400_000 }

@@ -21,7 +21,7 @@ const SIZES = [0, 5, 125, 126, 65_535, 65_536, 1, 0]
 const PING = frame(0x89, Buffer.from('ping'))
 const EMPTY_PING = frame(0x89, Buffer.alloc(0))
 const GOODBYE = frame(0x88, Buffer.from([0x03, 0xe8]))
-/** One message of each size, then all of them as one, with pings within. */
+/** One message of each size, then all of them as one fragmented message with pings in between. */
 const STREAM = Buffer.concat([
   ...SIZES.map((bytes) => frame(0x82, payload(bytes))),
   ...SIZES.flatMap((bytes, i) => [frame(i === 0 ? 0x02 : 0x00, payload(bytes)), i % 2 === 0 ? PING : EMPTY_PING]),
@@ -31,22 +31,25 @@ const STREAM = Buffer.concat([
 ])
 const BYTES = Buffer.concat([...SIZES, ...SIZES].map(payload).concat(Buffer.from('end')))
 
-test.each([1, 7, 1_000, 65_536, STREAM.length])('the bytes are the same however they come: %d at a time', (step) => {
-  const pings: Buffer[] = []
-  const frames = new WsFrames((ping) => pings.push(ping))
-  const pieces: Buffer[] = []
-  for (let at = 0; at < STREAM.length; at += step) {
-    const chunk = Buffer.from(STREAM.subarray(at, at + step))
-    pieces.push(Buffer.from(frames.read(chunk)))
-    chunk.fill(0)
-  }
-  expect(Buffer.concat(pieces).equals(BYTES)).toBe(true)
-  expect(pings).toEqual(SIZES.map((_, i) => (i % 2 === 0 ? PING : EMPTY_PING)))
-  expect(frames.last).toEqual(GOODBYE)
-  expect(frames.text).toBe(false)
-})
+test.each([1, 7, 1_000, 65_536, STREAM.length])(
+  'the payload is the same however the input is split: %d at a time',
+  (step) => {
+    const pings: Buffer[] = []
+    const frames = new WsFrames((ping) => pings.push(ping))
+    const pieces: Buffer[] = []
+    for (let at = 0; at < STREAM.length; at += step) {
+      const chunk = Buffer.from(STREAM.subarray(at, at + step))
+      pieces.push(Buffer.from(frames.read(chunk)))
+      chunk.fill(0)
+    }
+    expect(Buffer.concat(pieces).equals(BYTES)).toBe(true)
+    expect(pings).toEqual(SIZES.map((_, i) => (i % 2 === 0 ? PING : EMPTY_PING)))
+    expect(frames.last).toEqual(GOODBYE)
+    expect(frames.text).toBe(false)
+  },
+)
 
-test('of a text message and what follows no byte is handed on, but the close', () => {
+test('after a text message starts, only the Close frame is passed on', () => {
   const frames = new WsFrames(() => {})
   const texts = [
     frame(0x82, Buffer.from('a')),

@@ -101,14 +101,14 @@ describe('ws', () => {
     expect(seen).toEqual([])
   })
 
-  test('an allowed origin and a client that is no browser are let in', async () => {
+  test('an allowed origin and a client without an origin are accepted', async () => {
     const { listener, seen } = await open({ type: 'ws', origins: ['https://app.example'] })
     connect(listener.port, { origin: 'https://app.example' })
     connect(listener.port)
     await until(() => seen.length === 2)
   })
 
-  test('plain HTTP, nonsense, endless headers and silence end, counted', async () => {
+  test('plain HTTP, garbage, oversized headers and silent clients are closed and counted', async () => {
     const { listener, seen } = await open({ type: 'ws' }, { handshakeTimeoutMs: 100 })
     const http = dial(listener)
     http.socket.write('GET / HTTP/1.1\r\nHost: x\r\n\r\n')
@@ -162,7 +162,7 @@ describe('ws', () => {
     ['a ping that is too long', '\x89\xfe\0\x7e\0\0\0\0'],
     ['a continuation of nothing', '\x80\x81\0\0\0\0x'],
     ['a message within another one', '\x02\x81\0\0\0\0x\x82\x81\0\0\0\0x'],
-  ])('%s ends with 1002, behind what came before it', async (_what, bytes) => {
+  ])('%s closes with 1002, after the earlier data is delivered', async (_what, bytes) => {
     const { listener, seen } = await open({ type: 'ws' })
     const client = dial(listener)
     client.socket.write(`${REQUEST}\x82\x85\0\0\0\0hello${bytes}`, 'latin1')
@@ -213,13 +213,13 @@ describe('ws', () => {
     return seen[0]!
   }
 
-  test('messages that come at once are handed on at once; the close waits while it is paused', async () => {
+  test('messages from one read are delivered together, and onClose waits while the transport is paused', async () => {
     const seen = await pausedWithin()
     seen.transport.resume()
     await until(() => seen.closed === null)
   })
 
-  test.each(['end', 'destroy'] as const)('a close that waits is told by %s', async (how) => {
+  test.each(['end', 'destroy'] as const)('a deferred onClose is delivered by %s', async (how) => {
     const seen = await pausedWithin()
     seen.transport[how]()
     await until(() => seen.closed === null)

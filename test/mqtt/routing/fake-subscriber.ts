@@ -7,7 +7,7 @@ import type { LocalTarget, Subscriber } from '../../../src/mqtt/routing/subscrib
 import { FakeTransport } from '../connection/fake-transport.ts'
 import { Client } from '../connection/harness.ts'
 
-/** A subscriber that notes what it is given. */
+/** A subscriber that records what it receives. */
 export class FakeSubscriber implements Subscriber {
   readonly clientId: string
   readonly version: ProtocolVersion
@@ -20,7 +20,7 @@ export class FakeSubscriber implements Subscriber {
   readonly queue = new FlushQueue(() => {})
   readonly traffic = new Traffic()
   readonly output = new Output(this.transport, this.queue)
-  /** `payload qos ids`, for what came one by one. */
+  /** The messages passed to `deliver`, as `payload qos ids`. */
   readonly delivered: string[] = []
   readonly drops: string[] = []
   readonly live: string[] = []
@@ -50,7 +50,7 @@ export class FakeSubscriber implements Subscriber {
     return this.room
   }
 
-  /** What came as plain QoS 0 packets. */
+  /** The payloads that arrived as plain QoS 0 packets. */
   plain(): string[] {
     this.output.flush()
     const client = new Client(null as never, this.transport, this.version)

@@ -35,7 +35,7 @@ function fanoutOf(subscriptions: readonly Subscription[], fields: Partial<TopicE
   return new Fanout(entryOf({ nodes, ...fields }), table, 'n1')
 }
 
-/** What each subscriber gets, said the obvious way. */
+/** A naive reference implementation of what each subscriber gets. */
 function naive(subscriptions: readonly Subscription[], publisher: string): string[] {
   const latest = new Map(subscriptions.map((each) => [`${each.who.clientId} ${each.filter}`, each]))
   const bySubscriber = new Map<string, SubscriptionOptions[]>()
@@ -77,9 +77,9 @@ function anySubscription(random: Random, subscribers: readonly FakeSubscriber[])
   return { who: subscribers[random.below(subscribers.length)]!, filter: `f${random.below(4)}`, options }
 }
 
-describe('who gets a message', () => {
+describe('the receivers of a message', () => {
   for (const seed of seeds(20)) {
-    test(`is as the obvious way says, with one copy for each, seed=${seed}`, () => {
+    test(`match the naive reference, with one copy each, seed=${seed}`, () => {
       const random = seededRandom(seed)
       for (let round = 0; round < 40; round++) {
         const subscribers = Array.from({ length: 4 }, (_, i) => new FakeSubscriber(`c${i}`, i % 2 === 0 ? 5 : 4))
@@ -97,7 +97,7 @@ describe('who gets a message', () => {
     })
   }
 
-  test('plain is who needs nothing of its own, by version', () => {
+  test('are plain if they need no individual encoding, and grouped by version', () => {
     const names = ['three', 'four', 'five', 'id', 'local', 'alias']
     const [three, four, five, id, local, alias] = names.map(
       (name, i) => new FakeSubscriber(name, ([3, 4, 5][i] as 5) ?? 5),
@@ -116,7 +116,7 @@ describe('who gets a message', () => {
     expect(fanout.packetBytesMax).toBe(100)
   })
 
-  test('is local only where nobody else is concerned', () => {
+  test('are local only if there is no inbox, group, plugin or other node', () => {
     const who = new FakeSubscriber('c')
     const local = [{ who, filter: 'f', options: optionsOf() }]
     const inbox = { inbox: 'i' } as never
@@ -142,13 +142,13 @@ describe("a shared group's member", () => {
   })
   const members = () => ['a', 'b', 'c'].map((name) => new FakeSubscriber(name))
 
-  test('is each in turn', () => {
+  test('is chosen round robin', () => {
     const group = groupOf(members())
     const picked = Array.from({ length: 7 }, () => pickLocalMember(group, 'p', true)!.subscriber.clientId)
     expect(picked.join('')).toBe('abcabca')
   })
 
-  test('is one that has room', () => {
+  test('has capacity', () => {
     const all = members()
     const group = groupOf(all)
     all[1]!.room = 0
@@ -156,7 +156,7 @@ describe("a shared group's member", () => {
     expect(picked.join('')).toBe('acac')
   })
 
-  test('is nobody where somebody else can wait better, and the next in turn where not', () => {
+  test('is none if all are full and there is a fallback, and otherwise the next in order', () => {
     const all = members()
     const group = groupOf(all)
     for (const each of all) each.room = 0
@@ -166,7 +166,7 @@ describe("a shared group's member", () => {
     expect(pickLocalMember(groupOf([]), 'p', true)).toBeNull()
   })
 
-  test('stays within the members when some leave', () => {
+  test('is still valid after some members leave', () => {
     const group = groupOf(members())
     pickLocalMember(group, 'p', true)
     pickLocalMember(group, 'p', true)
@@ -182,7 +182,7 @@ describe("a shared group's member", () => {
     const before = publishers.map(pick)
     expect(publishers.map(pick)).toEqual(before)
     for (const each of all) expect(before.filter((name) => name === each.clientId).length).toBeGreaterThan(15)
-    // Those of the others stay where they are when one leaves.
+    // When one member leaves, the publishers of the other members do not move.
     group.members.splice(3, 1)
     const after = publishers.map(pick)
     for (const [i, name] of before.entries()) if (name !== 'member 3') expect(after[i]).toBe(name)

@@ -15,7 +15,7 @@ interface Pending {
   done: (error: Error | null) => void
 }
 
-/** Routes as `dist` keeps them; answers come when the test says so, in the order of the calls of each key. */
+/** A fake `dist` whose route changes complete on the test's command, in call order for each key. */
 class FakeDist {
   readonly routes = new Map<string, { incarnation: number; count: number }>()
   readonly pending: Pending[] = []
@@ -34,7 +34,7 @@ class FakeDist {
     this.touched.push(filter)
   }
 
-  /** Answers the oldest change. A failed one may have been applied all the same. */
+  /** Completes the oldest change. A failed change may still have been applied. */
   answer(error: Error | null, applied = error === null): void {
     const { change, done } = this.pending.shift()!
     if (applied) this.#apply(change)
@@ -63,7 +63,7 @@ function setup() {
 const groupOf = (filter: string, ordered = false): GroupName => ({ tenant: TENANT, group: 'g', filter, ordered })
 
 describe('a subscription', () => {
-  test('counts once its route is applied, also the second one of a filter', () => {
+  test('completes once its route is applied, also for the second subscriber of a filter', () => {
     const { dist, table } = setup()
     const log: string[] = []
     const [a, b, c] = ['a', 'b', 'c'].map((id) => new FakeSubscriber(id))
@@ -91,7 +91,7 @@ describe('a subscription', () => {
     expect(table.subscribers(TENANT, 'f')).toBeUndefined()
   })
 
-  test('that comes back while its route is removed gets a route of its own', () => {
+  test('that is renewed while its route is being removed gets a new route', () => {
     const { dist, table } = setup()
     const a = new FakeSubscriber('a')
     const log: string[] = []
@@ -106,7 +106,7 @@ describe('a subscription', () => {
     expect([log, dist.routes.size]).toEqual([['first', 'second'], 1])
   })
 
-  test('that failed tells everybody who waited, and is tried again for the next one', () => {
+  test('that fails reports the error to all waiters, and is retried for the next subscriber', () => {
     const { dist, table } = setup()
     const log: string[] = []
     const [a, b, c] = ['a', 'b', 'c'].map((id) => new FakeSubscriber(id))
@@ -130,7 +130,7 @@ describe('a subscription', () => {
   })
 })
 
-test('thousands of subscriptions that end at once keep no new one waiting behind them', () => {
+test('thousands of simultaneous unsubscribes do not delay a new subscription', () => {
   const { dist, table } = setup()
   const [a, b] = [new FakeSubscriber('a'), new FakeSubscriber('b')]
   const filters = Array.from({ length: 20_000 }, (_, i) => `f/${i}`)
@@ -148,8 +148,8 @@ test('thousands of subscriptions that end at once keep no new one waiting behind
   expect([...dist.routes.keys()].sort()).toEqual([filters.at(-1), 'g'])
 })
 
-describe('a route that could not be taken back', () => {
-  test('goes when the service answers again', () => {
+describe('a route that could not be removed', () => {
+  test('is removed when the service is available again', () => {
     const { dist, table } = setup()
     const a = new FakeSubscriber('a')
     for (const filter of ['f', 'g', 'h']) table.subscribe(TENANT, filter, a, OPTIONS, () => {})
@@ -167,7 +167,7 @@ describe('a route that could not be taken back', () => {
     expect([...dist.routes.keys()]).toEqual(['g'])
   })
 
-  test('is tried again where nothing else changes', () => {
+  test('is retried even if nothing else changes', () => {
     const { dist, table } = setup()
     const a = new FakeSubscriber('a')
     for (const filter of ['f', 'g']) table.subscribe(TENANT, filter, a, OPTIONS, () => {})
@@ -213,7 +213,7 @@ describe("a group's member", () => {
     expect(table.group(TENANT, 'g', 'f', true)).toMatchObject({ ordered: true })
   })
 
-  test('may subscribe again after somebody else could not join', () => {
+  test('may subscribe again after another member failed to join', () => {
     const { dist, table } = setup()
     const log: string[] = []
     const [a, b] = ['a', 'b'].map((id) => new FakeSubscriber(id))
@@ -244,7 +244,7 @@ class Holder {
   }
 }
 
-describe('with answers that come late, or fail, or lie', () => {
+describe('with late, failed and wrongly reported responses', () => {
   for (const seed of seeds(20)) {
     test(`a callback means a route, and a route means a subscriber, seed=${seed}`, () => {
       const random = seededRandom(seed)
@@ -255,7 +255,7 @@ describe('with answers that come late, or fail, or lie', () => {
       for (const holder of holders) for (const filter of holder.filters) drop(table, holder, filter)
       expect(table.subscriptions).toBe(0)
       dist.answerAll()
-      // Any change that succeeds brings what is still owed.
+      // Any successful change triggers the deferred removals.
       take(dist, table, holders[0]!, 'last')
       drop(table, holders[0]!, 'last')
       dist.answerAll()
@@ -305,19 +305,19 @@ function drop(table: LocalTable, holder: Holder, filter: string): void {
 
 const isShared = (filter: string) => filter.startsWith('$')
 
-describe('a node that begins anew', () => {
-  test('makes all routes again above those of before; who subscribes meanwhile waits for the new one', async () => {
+describe('a node with a new incarnation', () => {
+  test('adds all routes again with higher numbers, and a new subscriber waits for the new route', async () => {
     const { dist, table } = setup()
     const [a, b] = ['a', 'b'].map((id) => new FakeSubscriber(id))
     table.subscribe(TENANT, 'f', a!, OPTIONS, () => {})
     table.join(groupOf('f/g', true), a!, OPTIONS, () => {})
     table.join(groupOf('f/g', true), b!, OPTIONS, () => {})
     dist.answerAll()
-    // Others have taken them back.
+    // Other nodes have removed the routes.
     dist.routes.clear()
     const first = firstRouteOf(2)
     const renewed = table.renew(first)
-    expect(table.oldestRoute).toBeLessThan(first) // those of before still count
+    expect(table.oldestRoute).toBeLessThan(first) // the old routes are still valid
     const log: string[] = []
     table.subscribe(TENANT, 'f', b!, OPTIONS, () => log.push('b'))
     expect(log).toEqual([])
@@ -333,7 +333,7 @@ describe('a node that begins anew', () => {
     expect(firstRouteOf(3)).toBeGreaterThan(first + 2 ** 31)
   })
 
-  test('is told where a route could not be made', async () => {
+  test('gets an error if a route cannot be added', async () => {
     const { dist, table } = setup()
     table.subscribe(TENANT, 'f', new FakeSubscriber('a'), OPTIONS, () => {})
     dist.answerAll()

@@ -39,7 +39,7 @@ interface Shape {
   dup: boolean
 }
 
-/** Bytes as another implementation makes them. */
+/** Encodes a packet with an independent implementation. */
 function encode({ version, qos, properties, retain, dup }: Shape, topic: string, payload: Buffer): Buffer {
   const packet = { cmd: 'publish', topic, payload, qos, retain, dup, ...(qos > 0 ? { messageId: 1234 } : {}) } as const
   if (version < 5) return mqttPacket.generate(packet)
@@ -117,7 +117,7 @@ describe('the packet for subscribers equals what another encoder makes', () => {
 
 function checkTemplates(publication: Publication, properties: PublishProperties, payload: Buffer): void {
   const { topicAlias: _, ...forwarded } = properties
-  // Twice: the second time it comes from what was kept.
+  // Twice, so that the second pass uses the cached templates.
   for (const out of [...versions, ...versions]) {
     for (const qos of levels) {
       const shape = { version: out, qos, properties: forwarded, retain: false, dup: false }
@@ -139,7 +139,7 @@ function parsed(bytes: Buffer, version: ProtocolVersion): unknown {
 }
 
 describe('a publication', () => {
-  test('as it came is its own template, without a copy', () => {
+  test('uses the incoming packet as its template, without a copy', () => {
     const shape = { version: 5, qos: 0, properties: { contentType: 'x' }, retain: false, dup: false } as const
     const view = viewOf(encode(shape, TOPIC, Buffer.from('x')), 5)
     const publication = new Publication()
@@ -149,7 +149,7 @@ describe('a publication', () => {
     expect(publication.template(4, false).buffer).not.toBe(view.buffer)
   })
 
-  test('becomes a message once, with bytes of its own', () => {
+  test('is converted to a message once, with copied bytes', () => {
     const properties = { contentType: 'text', messageExpiryInterval: 9, topicAlias: 3 }
     const view = viewOf(
       encode({ version: 5, qos: 2, properties, retain: true, dup: false }, TOPIC, Buffer.from('body')),
@@ -168,7 +168,7 @@ describe('a publication', () => {
     expect([...message.properties]).toEqual([3, 0, 4, ...Buffer.from('text')])
   })
 
-  test('that named its topic by an alias gets the bytes from elsewhere', () => {
+  test('with a topic alias takes its topic bytes from the alias table', () => {
     const bytes = encode(
       { version: 5, qos: 0, properties: { topicAlias: 1 }, retain: false, dup: false },
       '',
@@ -195,7 +195,7 @@ describe('a publication', () => {
     expect(publication.message()).toMatchObject({ topic: 'next', timestamp: 2 })
   })
 
-  test('filled anew keeps nothing of the one before', () => {
+  test('keeps nothing of the previous message when it is reused', () => {
     const publication = new Publication()
     const out = publication.prepare(5)
     Object.assign(out, { topicAlias: 9, sendTopic: false, dup: true, retain: true, subscriptionIds: [7] })
@@ -213,7 +213,7 @@ describe('a publication', () => {
     expect([publication.qos, publication.retain, publication.payloadBytes]).toEqual([0, false, 6])
   })
 
-  test('takes the expiry that is left', () => {
+  test('uses the remaining expiry interval', () => {
     const publication = new Publication()
     publication.fromMessage(messageOf({ expirySeconds: 100 }), 40)
     const packet = parsed(patched(publication, 5, 1), 5) as { properties: object }

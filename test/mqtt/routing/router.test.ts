@@ -72,7 +72,7 @@ const settle = async () => {
   for (let i = 0; i < 4; i++) await new Promise<void>((resolve) => setImmediate(resolve))
 }
 
-/** Publishes and notes what `done` is told. */
+/** Publishes and records the outcomes that `done` receives. */
 function publish(
   { router }: ReturnType<typeof setup>,
   entry: TopicEntry,
@@ -88,8 +88,8 @@ function publish(
   return told
 }
 
-describe('a publish is answered', () => {
-  test('at once where nobody needs to store it', () => {
+describe('a publish completes', () => {
+  test('synchronously if nothing needs to be stored', () => {
     const parts = setup()
     const subscriber = new FakeSubscriber('s')
     parts.table.subscribe(TENANT, 'x', subscriber, OPTIONS, () => {})
@@ -135,7 +135,7 @@ describe('a publish is answered', () => {
     expect(told).toEqual(['ok 1'])
   })
 
-  test('with durability quorum-mem when majorities have received it, and then no more', async () => {
+  test('once, with durability quorum-mem, when a quorum has received it', async () => {
     const parts = setup({ durability: 'quorum-mem' })
     parts.inbox.inserts.shut()
     parts.retain.sets.shut()
@@ -149,11 +149,11 @@ describe('a publish is answered', () => {
     parts.inbox.inserts.open()
     await settle()
     expect(told).toEqual(['ok 1'])
-    // Its publisher believes that the session has it.
+    // The publisher was acknowledged, so the later failure counts as a drop.
     expect(parts.dropped).toEqual(['unavailable p t/1'])
   })
 
-  test('with the error where it comes before majorities have received it', async () => {
+  test('with the error if that comes before a quorum has received it', async () => {
     const parts = setup({ durability: 'quorum-mem' })
     parts.inbox.insertError = new Error('no quorum')
     const told = publish(parts, entryOf({ inboxes: [inboxOf('a')] }), messageOf({ qos: 1 }))
@@ -161,7 +161,7 @@ describe('a publish is answered', () => {
     expect([told, parts.dropped]).toEqual([['no quorum 1'], []])
   })
 
-  test('once, with the first error, whatever else takes its time', async () => {
+  test('once, with the first error, even while other writes are pending', async () => {
     const parts = setup()
     parts.inbox.insertError = new Error('inbox failed')
     parts.retain.setError = new Error('retain failed')
@@ -186,7 +186,7 @@ describe('a publish is answered', () => {
     expect(told).toEqual(['plugin failed 1'])
   })
 
-  test('of a sub-broker that is not here, nobody gets it, and it is counted', () => {
+  test('with a counted drop if its sub-broker is not installed', () => {
     const parts = setup()
     const entry = entryOf({ plugins: [{ broker: 'elsewhere', receiver: 'r', filter: 'x', incarnation: 1 }] })
     expect(publish(parts, entry, messageOf({ qos: 1 }))).toEqual(['ok 0'])
@@ -220,7 +220,7 @@ describe('inboxes', () => {
     ])
   })
 
-  test('of the publisher get what is left without no-local', () => {
+  test('of the publisher get its message only through subscriptions without No Local', () => {
     const parts = setup()
     const local = { ...OPTIONS, filter: 'x', noLocal: true, subscriptionId: 1 }
     const other = { ...OPTIONS, filter: '+', qos: 1 as const, subscriptionId: 2 }
@@ -272,7 +272,7 @@ describe('inboxes', () => {
     expect(parts.changes).toEqual([{ op: 'remove', tenant: TENANT, filter: 'x', receiver, incarnation: 9 }])
   })
 
-  test('that are full are told of', async () => {
+  test('that are full emit a drop event', async () => {
     const parts = setup()
     parts.inbox.insertResult = 'dropped'
     const told = publish(parts, entryOf({ inboxes: [inboxOf('full')] }), messageOf({ qos: 1 }))
@@ -291,7 +291,7 @@ describe('inboxes', () => {
 })
 
 describe('a QoS 2 publish that may have been routed before', () => {
-  test('goes to inboxes, which can tell, and to nobody else', async () => {
+  test('goes only to inboxes, which can deduplicate it', async () => {
     const parts = setup()
     const [subscriber, member] = [new FakeSubscriber('s'), new FakeSubscriber('m')]
     parts.table.subscribe(TENANT, 'x', subscriber, OPTIONS, () => {})
@@ -313,7 +313,7 @@ describe('a QoS 2 publish that may have been routed before', () => {
     expect([subscriber.delivered, member.delivered, parts.delivered]).toEqual([['hello q2 []'], ['hello q2 []'], ['r']])
   })
 
-  test('not to those that take it at QoS 0, past their queue', async () => {
+  test('skips QoS 0 subscriptions, which bypass the queue', async () => {
     const parts = setup()
     const atQos0 = inboxOf('zero', { qos: 0 })
     const entry = entryOf({ inboxes: [atQos0, inboxOf('i')] })
@@ -330,7 +330,7 @@ describe('a shared group', () => {
   const node = { kind: 'node', node: 'n1', count: 1 } as const
   const groups = [{ group: 'g', filter: 'x', ordered: false, members: [member, node] }]
 
-  test('gives a message to a transient member with room, else to its inbox', () => {
+  test('gives a message to a clean member with capacity, or else to its inbox', () => {
     const parts = setup()
     const subscriber = new FakeSubscriber('s')
     parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
@@ -342,7 +342,7 @@ describe('a shared group', () => {
     expect(parts.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'g-inbox', incarnation: 9, qos: 1 }])
   })
 
-  test('without an inbox gives it to a member all the same', () => {
+  test('without an inbox gives the message to a member even without capacity', () => {
     const parts = setup()
     const subscriber = new FakeSubscriber('s')
     subscriber.room = 0
@@ -353,7 +353,7 @@ describe('a shared group', () => {
 })
 
 describe('local subscribers', () => {
-  test('of QoS 0 share one packet for each version; what needs its own gets it', () => {
+  test('share one QoS 0 packet per version, unless they need individual encoding', () => {
     const parts = setup()
     const names = ['three', 'four', 'five', 'special', 'publisher']
     const subscribers = names.map((name, i) => new FakeSubscriber(name, ([3, 4] as const)[i] ?? 5))
@@ -374,7 +374,7 @@ describe('local subscribers', () => {
     expect(parts.router.fanout(entry)).toBe(parts.router.fanout(entry))
   })
 
-  test('get their own messages unless they said no', () => {
+  test('get their own messages unless they set No Local', () => {
     const parts = setup()
     const [plain, local] = [new FakeSubscriber('p'), new FakeSubscriber('p')]
     parts.table.subscribe(TENANT, 'x', plain, OPTIONS, () => {})
@@ -383,7 +383,7 @@ describe('local subscribers', () => {
     expect([plain.delivered, local.delivered]).toEqual([['hello q1 []'], []])
   })
 
-  test('lose what is too large for them, by name', () => {
+  test('have oversized messages dropped with a reason', () => {
     const parts = setup()
     const subscriber = new FakeSubscriber('s')
     subscriber.clientPacketBytesMax = 12
@@ -394,7 +394,7 @@ describe('local subscribers', () => {
   })
 })
 
-test('the memory of a list of receivers counts for the cache that keeps it, once', () => {
+test('the memory of a fan-out is charged once to the cache that holds it', () => {
   const parts = setup()
   for (let i = 0; i < 100; i++) parts.table.subscribe(TENANT, '#', new FakeSubscriber(`s${i}`), OPTIONS, () => {})
   const inboxes = Array.from({ length: 100 }, (_, i) => inboxOf(`i${i}`))
@@ -445,7 +445,7 @@ function inboxReceiver(name: string, qos: number) {
   return { kind: 'inbox', inbox: name, options: { ...OPTIONS, qos } }
 }
 
-describe('a message for more than its tenant allows', () => {
+describe('a message over the fan-out limits of its tenant', () => {
   const groups = ['g', 'h'].map((group) => ({ group, filter: 'x', ordered: false, members: [] }))
   const entry = () => entryOf({ inboxes: ['a', 'b', 'c'].map((name) => inboxOf(name)), groups })
 
@@ -453,7 +453,7 @@ describe('a message for more than its tenant allows', () => {
     [{ queueFanoutMax: 2 }, /fan-out to 3 queues exceeds queueFanoutMax \(2\)/],
     [{ queueFanoutBytesMax: 14 }, /fan-out to 15 queued bytes/],
     [{ groupFanoutMax: 1 }, /fan-out to 2 groups/],
-  ])('is queued nowhere, and its publisher told: %j', (settings, reason) => {
+  ])('is not queued, and its publisher gets the error: %j', (settings, reason) => {
     const parts = setup(settings)
     expect(publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))).toEqual([expect.stringMatching(reason)])
     expect(publish(parts, entry(), messageOf({ qos: 0 }))).toEqual(['ok 0'])
@@ -461,7 +461,7 @@ describe('a message for more than its tenant allows', () => {
     expect(parts.dropped).toEqual(['quota p t/1', 'quota p t/1'])
   })
 
-  test('has gone to nobody when its publisher is told, and with QoS 0 to all but queues', () => {
+  test('reaches no subscriber if it is refused, and at QoS 0 reaches all but the queues', () => {
     const parts = setup({ queueFanoutMax: 2 })
     const subscriber = new FakeSubscriber('s')
     parts.table.subscribe(TENANT, 'x', subscriber, OPTIONS, () => {})
@@ -475,7 +475,7 @@ describe('a message for more than its tenant allows', () => {
     expect([reached(), parts.inbox.inserted]).toEqual([[1, 1], []])
   })
 
-  test('goes out where it is as much as that', async () => {
+  test('is delivered if it is exactly at the limit', async () => {
     const parts = setup({ queueFanoutMax: 3, queueFanoutBytesMax: 15, groupFanoutMax: 2 })
     const told = publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))
     await settle()

@@ -4,7 +4,7 @@ import { Backlog } from '../../../src/mqtt/routing/tenant-backpressure.ts'
 
 const [a, b] = ['a', 'b'] as [TenantId, TenantId]
 
-test('a tenant may have much under way while it is alone, little beside another one, and much again later', () => {
+test('a tenant may have a large backlog while it is the only writer, and a small one otherwise', () => {
   const backlog = new Backlog()
   const isOver = (tenant: TenantId, size: number) => {
     const over = backlog.add(tenant, size)
@@ -17,7 +17,7 @@ test('a tenant may have much under way while it is alone, little beside another 
   expect(isOver(a, 30_000)).toBe(false)
 })
 
-test('what one tenant has under way adds up, and does not count for another', () => {
+test('the backlog is counted separately for each tenant', () => {
   const backlog = new Backlog()
   expect([b, a, a, b].map((tenant) => backlog.add(tenant, tenant === a ? 600 : 1))).toEqual([false, false, true, false])
 })

@@ -33,14 +33,14 @@ test('finds what was kept, by tenant and bytes', () => {
   expect([cache.hits, cache.misses]).toEqual([1, 3])
 })
 
-test('topics of one hash are two', () => {
+test('topics with the same hash are kept apart', () => {
   const cache = new TopicCache(new ReservedTopics())
   const [one, other] = [keep(cache, A!, 'costarring'), keep(cache, A!, 'liquid')] // one FNV-1a hash of 32 bits
   expect([find(cache, A!, 'costarring'), find(cache, A!, 'liquid')]).toEqual([one, other])
   expect(find(cache, A!, 'liquid')).toBe(other)
 })
 
-test('an entry that died is not found', () => {
+test('a stale entry is not found', () => {
   const cache = new TopicCache(new ReservedTopics())
   const entry = keep(cache, A!, 't')
   entry.alive = false
@@ -49,7 +49,7 @@ test('an entry that died is not found', () => {
   expect(find(cache, A!, 't')).toBe(next)
 })
 
-test('topics of more than 256 bytes pass by', () => {
+test('topics of more than 256 bytes are not cached', () => {
   const cache = new TopicCache(new ReservedTopics())
   keep(cache, A!, 'x'.repeat(257))
   expect(find(cache, A!, 'x'.repeat(257))).toBeNull()

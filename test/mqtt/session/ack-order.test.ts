@@ -34,7 +34,7 @@ describe('order of acknowledgements', () => {
     })
   }
 
-  test('one that is ready waits behind one that is not, and leaves with it', () => {
+  test('a ready acknowledgement waits behind a pending one, and is sent with it', () => {
     const written: number[] = []
     const order = new AckOrder((_type, id) => written.push(id))
     const first = order.open(PUBACK, 1)

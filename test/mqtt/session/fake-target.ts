@@ -9,11 +9,11 @@ import {
 } from '../../../src/mqtt/codec/index.ts'
 import type { PacketTarget } from '../../../src/mqtt/session/outbound.ts'
 
-/** Takes packets as an output does, and hands them out as values. `sent` counts as gone once it was read. */
+/** A fake write buffer that returns the written packets as decoded objects. */
 export class FakeTarget implements PacketTarget {
   buffer = Buffer.alloc(4096)
   onRoom: (() => void) | null = null
-  /** Bytes that the client does not take: part of what `isFull` looks at. */
+  /** Bytes that the client has not read, which `isFull` takes into account. */
   unsentBytes = 0
   /** The largest packet so far. */
   packetBytesMax = 0
@@ -39,7 +39,7 @@ export class FakeTarget implements PacketTarget {
     return this.unsentBytes > 0 && this.unsentBytes + this.#length + size > max
   }
 
-  /** The client took everything. */
+  /** Simulates the client reading all output. */
   drain(): void {
     this.unsentBytes = 0
     this.onRoom?.()

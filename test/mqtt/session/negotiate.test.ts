@@ -61,7 +61,7 @@ describe('session expiry', () => {
     ['5.0 without one', {}, 0],
     ['5.0 within the limit', { properties: { sessionExpiryInterval: 99 } }, 99],
     ['5.0 over the limit', { properties: { sessionExpiryInterval: 101 } }, 100],
-    ['5.0 for ever', { properties: { sessionExpiryInterval: 0xffffffff } }, 100],
+    ['5.0 unlimited', { properties: { sessionExpiryInterval: 0xffffffff } }, 100],
     ['3.x with clean session', { version: 4, cleanStart: true }, 0],
     ['3.x without', { version: 4, cleanStart: false }, 100],
   ] as const)('%s', (_name, fields, seconds) => {
@@ -72,8 +72,8 @@ describe('session expiry', () => {
     ['none stays none', 0, 0],
     ['too short', 10, 60],
     ['long enough', 70, 70],
-    ['the longest counts more', 200, 100],
-  ])('at least what the tenant wants: %s', (_name, sessionExpiryInterval, seconds) => {
+    ['the maximum overrides the minimum', 200, 100],
+  ])('is raised to the tenant minimum: %s', (_name, sessionExpiryInterval, seconds) => {
     const settings = { sessionExpirySecondsMin: 60, sessionExpirySecondsMax: 100 }
     const fields = { properties: { sessionExpiryInterval } }
     expect(agree(fields, settings).expirySeconds).toBe(seconds)
@@ -83,12 +83,12 @@ describe('session expiry', () => {
     )
   })
 
-  test('for ever where the tenant allows it', () => {
+  test('is unlimited if the tenant allows it', () => {
     const properties = { sessionExpiryInterval: 0xffffffff }
     expect(agree({ properties }, { sessionExpirySecondsMax: 0xffffffff }).expirySeconds).toBe(0xffffffff)
   })
 
-  test('none where every session is transient', () => {
+  test('is 0 if the tenant forces clean sessions', () => {
     const properties = { sessionExpiryInterval: 60 }
     expect(agree({ properties }, { forceTransient: true }).expirySeconds).toBe(0)
     expect(connackOf({ properties }, { forceTransient: true }).sessionExpiryInterval).toBe(0)
@@ -97,7 +97,7 @@ describe('session expiry', () => {
 
 describe('keep-alive', () => {
   test.each([
-    ['the client has its way', 60, {}, 60],
+    ['the value of the client is used', 60, {}, 60],
     ['none', 0, {}, 0],
     ['the server decides', 60, { serverKeepAliveSeconds: 20 }, 20],
     ['the server decides over both bounds', 60, { serverKeepAliveSeconds: 20, keepAliveSecondsMin: 30 }, 20],
@@ -109,7 +109,7 @@ describe('keep-alive', () => {
   ] as const)('%s', (_name, asked, settings, agreed) => {
     expect(agree({ keepAliveSeconds: asked }, settings).keepAliveSeconds).toBe(agreed)
     expect(connackOf({ keepAliveSeconds: asked }, settings).serverKeepAlive).toBe(asked === agreed ? undefined : agreed)
-    // 3.x has no way to be told.
+    // MQTT 3.x has no Server Keep Alive, so the client's value always applies.
     expect(agree({ version: 4, keepAliveSeconds: asked }, settings).keepAliveSeconds).toBe(asked)
   })
 
@@ -120,7 +120,7 @@ describe('keep-alive', () => {
 })
 
 describe('limits', () => {
-  test('of the client, and what it means that there is none', () => {
+  test('of the client, and their defaults', () => {
     const limits = { receiveMaximum: 7, maximumPacketSize: 100, topicAliasMaximum: 3 }
     const given = agree({ properties: limits })
     expect([given.clientReceiveMaximum, given.clientPacketBytesMax, given.clientTopicAliasMax]).toEqual([7, 100, 3])
@@ -131,7 +131,7 @@ describe('limits', () => {
     expect(agree({ properties: { topicAliasMaximum: 500 } }, { topicAliasMax: 16 }).clientTopicAliasMax).toBe(16)
   })
 
-  test('of what is under way to a client: the smaller one counts, and 3.x has none of its own', () => {
+  test('on messages in flight to a client: the smaller one applies, and 3.x clients have none', () => {
     const under = (fields: Partial<Connect>) => agree(fields, { sendMaximum: 20 }).clientReceiveMaximum
     expect([under({ properties: { receiveMaximum: 7 } }), under({}), under({ version: 4 })]).toEqual([7, 20, 20])
   })
@@ -149,12 +149,12 @@ describe('limits', () => {
 })
 
 describe('CONNACK', () => {
-  test('says nothing but the packet size where everything is as the client may assume', () => {
+  test('announces only the packet size if all else has the protocol default', () => {
     const plain = { receiveMaximum: 65_535, topicAliasMax: 0 }
     expect(connackOf({}, plain)).toEqual({ maximumPacketSize: 1_048_576 })
   })
 
-  test('says every limit', () => {
+  test('announces every limit', () => {
     const settings = {
       receiveMaximum: 10,
       maximumQos: 1,
@@ -182,7 +182,7 @@ describe('CONNACK', () => {
     })
   })
 
-  test('has response information only for who asks', () => {
+  test('has response information only on request', () => {
     const answer = { responseInformation: 'replies/' }
     expect(connackOf({}, {}, answer).responseInformation).toBeUndefined()
     const asking = { properties: { requestResponseInformation: true } }
@@ -196,7 +196,7 @@ describe('CONNACK', () => {
     expect(connackOf(asking, {}, { authenticationData: Buffer.from('d') }).authenticationData).toEqual(Buffer.from('d'))
   })
 
-  test('3.x gets none of it', () => {
+  test('has no properties for 3.x', () => {
     expect(connackOf({ version: 4 }, { receiveMaximum: 10, maximumQos: 1 })).toEqual({})
   })
 })

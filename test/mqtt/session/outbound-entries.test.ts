@@ -11,7 +11,7 @@ import { messageOf } from './values.ts'
 
 class FakeFeed implements Feed {
   readonly acknowledged: number[] = []
-  /** Markers that are not committed yet. */
+  /** PUBREC markers that are not committed yet. */
   readonly pending: { sequence: number; packetId: number; done: (error: Error | null) => void }[] = []
 
   acknowledge(sequence: number): void {
@@ -58,7 +58,7 @@ const show = (packets: readonly Packet[]) =>
   })
 
 describe('entries of a queue', () => {
-  test('keep their packet id, DUP and RETAIN, and end at the feed', () => {
+  test('keep their packet id, DUP and RETAIN, and are acknowledged to the feed', () => {
     const { outbound, target, feed } = setup()
     outbound.deliverEntries(feed, [entryOf(40_000, { dup: true }), entryOf(40_001, { qos: 2, retain: true })])
     expect(show(target.take())).toEqual(['m40000 7234 dup', 'm40001 7235 retain'])
@@ -93,7 +93,7 @@ describe('entries of a queue', () => {
     expect(outbound.inFlight).toBe(0)
   })
 
-  test('a PUBREC that is repeated meanwhile asks for no other marker', () => {
+  test('a repeated PUBREC does not write a second marker', () => {
     const { outbound, target, feed } = setup()
     outbound.deliverEntries(feed, [entryOf(5, { qos: 2 })])
     target.take()
@@ -116,18 +116,18 @@ describe('entries of a queue', () => {
     expect(show(target.take())).toEqual(['pubrel 6'])
   })
 
-  test('a marker of an exchange that ended meanwhile says nothing', () => {
+  test('a marker that commits after its exchange has ended has no effect', () => {
     const { outbound, target, feed } = setup()
     outbound.deliverEntries(feed, [entryOf(5, { qos: 2 })])
     outbound.onPubrec(6, false)
-    expect(outbound.onPubrec(6, true)).toBe(true) // the client gave it up
+    expect(outbound.onPubrec(6, true)).toBe(true) // the client refused the message
     target.take()
     feed.pending[0]!.done(null)
     expect(target.take()).toEqual([])
     expect(feed.acknowledged).toEqual([5])
   })
 
-  test('a released entry is owed its PUBREL, and counts as under way', () => {
+  test('a released entry is sent as PUBREL and counts as in flight', () => {
     const { outbound, target, feed } = setup({ clientReceiveMaximum: 2 })
     const released = { released: true, message: null, qos: 2, dup: true } as const
     outbound.deliverEntries(feed, [entryOf(1, released), entryOf(2), entryOf(3)])
@@ -162,7 +162,7 @@ describe('entries of a queue', () => {
     expect(feed.acknowledged).toEqual([1])
   })
 
-  test('30,000 that are too large end one after the other, and not on the stack', () => {
+  test('30,000 oversized entries are dropped without overflowing the stack', () => {
     const { outbound, target, feed, drops } = setup({ clientReceiveMaximum: 1 })
     const message = messageOf({ payload: Buffer.alloc(2000) })
     const large = Array.from({ length: 30_000 }, (_, i) => entryOf(i + 2, { message }))
@@ -201,7 +201,7 @@ describe("a group's entries", () => {
     expect(feed.acknowledged).toEqual([1, 2])
   })
 
-  test('that were given an id before keep it, and nobody else gets it', () => {
+  test('keep a previously assigned id, which no other entry gets', () => {
     const { outbound, target, feed } = setup()
     const owed = { qos: 2, dup: true } as const
     outbound.deliverEntries(feed, [
@@ -236,7 +236,7 @@ describe("a group's entries", () => {
     expect(feed.acknowledged).toEqual([1, 2])
   })
 
-  test('an id that was taken and not used is free again; one in use stays', () => {
+  test('an allocated but unused id can be freed, and one in use cannot', () => {
     const { outbound, feed, target } = setup()
     const id = outbound.groupIds.take()
     outbound.groupIds.free(id)
@@ -252,7 +252,7 @@ describe("a group's entries", () => {
     expect(outbound.groupIds.take()).toBe(0)
   })
 
-  test('a stored id is in use until the group is rid of it: after a crash it would be owed again', () => {
+  test('a stored id stays reserved until the group frees it, because a crash could resend it', () => {
     const { outbound, feed } = setup()
     const [done, tooLarge] = [outbound.groupIds.take(), outbound.groupIds.take()]
     const payload = 'x'.repeat(2_000)
@@ -277,7 +277,7 @@ describe("a group's entries", () => {
     expect(outbound.groupIds.take()).toBe(done)
   })
 
-  test('an id of an entry that expired on its way is in use until the group is rid of it', () => {
+  test('the id of an expired entry stays reserved until the group frees it', () => {
     const { outbound, feed, drops } = setup({ nowMs: () => 10_000 })
     const id = outbound.groupIds.take()
     const message = messageOf({ payload: 'old', expirySeconds: 1 })
@@ -300,7 +300,7 @@ describe("a group's entries", () => {
 
 describe('queue and group together', () => {
   for (const seed of seeds(10)) {
-    test(`never have an id twice under way, nor more than the receive maximum, seed=${seed}`, () => {
+    test(`never reuse an in-flight id or exceed the receive maximum, seed=${seed}`, () => {
       const random = seededRandom(seed)
       const max = 1 + random.below(30)
       const { outbound, target, feed } = setup({ clientReceiveMaximum: max })

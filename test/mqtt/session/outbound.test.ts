@@ -82,7 +82,7 @@ describe('messages to a transient session', () => {
     expect(target.publishes().map(({ retain }) => retain)).toEqual([false, true, false])
   })
 
-  test('every identifier goes along', () => {
+  test('all subscription identifiers are sent', () => {
     const { outbound, target } = setup()
     send(outbound, messageOf({ qos: 1 }), targetOf({ subscriptionIds: [7, 300] }))
     expect(target.publishes()[0]!.properties.subscriptionIdentifiers).toEqual([7, 300])
@@ -140,7 +140,7 @@ describe('messages to a transient session', () => {
     }
   })
 
-  test('one of exactly the limit is not', () => {
+  test('a packet of exactly the limit is sent', () => {
     const size = 2 + 2 + 3 + 2 + 1 + 30
     for (const [max, arrived] of [
       [size, 1],
@@ -178,7 +178,7 @@ describe('the receive maximum', () => {
     expect(texts(target.publishes())).toEqual(['q1', 'q0'])
   })
 
-  test('leaves no room while something waits', () => {
+  test('reports no capacity while messages are queued', () => {
     const { outbound, target } = setup({ clientReceiveMaximum: 1 })
     let woken = 0
     outbound.onRoom = () => woken++
@@ -232,8 +232,8 @@ describe('the receive maximum', () => {
   }
 })
 
-describe('what waits', () => {
-  test('of a shared group is also what was sent and is not acknowledged, within the same bound', () => {
+describe('the outbound queue', () => {
+  test('also counts unacknowledged shared-group messages against its limit', () => {
     const { outbound, target } = setup({ waitingBytesMax: 5_000 })
     const group = { tenant: 't' as TenantId, group: 'g', filter: 't/1', ordered: false }
     for (let i = 0; i < 7; i++) {
@@ -247,7 +247,7 @@ describe('what waits', () => {
     expect(outbound.queuedBytes).toBe(0)
   })
 
-  test('is bounded in bytes, and what is over is dropped', () => {
+  test('is limited in bytes, and drops the excess', () => {
     const { outbound, drops, target } = setup({ clientReceiveMaximum: 1, queueBytesMax: 10_000 })
     for (let i = 0; i < 20; i++) send(outbound, messageOf({ qos: 1, payload: Buffer.alloc(1000, i) }))
     expect(outbound.queuedBytes).toBeLessThanOrEqual(10_000)
@@ -259,7 +259,7 @@ describe('what waits', () => {
     expect(target.publishes()[0]!.payload[0]).toBe(waited) // the first ones were kept
   })
 
-  test('loses the time that it waited, and its life with it', () => {
+  test('reduces the expiry interval by the wait, and drops expired messages', () => {
     let now = 0
     const { outbound, target, drops } = setup({ clientReceiveMaximum: 1, nowMs: () => now })
     send(outbound, messageOf({ qos: 1, payload: 'first' }))
@@ -279,7 +279,7 @@ describe('what waits', () => {
     expect(drops).toEqual(['1 expired']) // [MQTT-3.3.2-5]
   })
 
-  test('that is too large when its turn comes does not stop the rest', () => {
+  test('continues after a message that is too large', () => {
     const { outbound, target, drops } = setup({ clientReceiveMaximum: 1, clientPacketBytesMax: 100 })
     send(outbound, messageOf({ qos: 1, payload: 'first' }))
     for (let i = 0; i < 20_000; i++) {
@@ -317,13 +317,13 @@ describe('a client that does not read', () => {
     expect(target.onRoom).toBeNull()
   })
 
-  test('that reads a little gets a little', () => {
+  test('gets a few messages when it reads a little', () => {
     const { outbound, target } = setup({ waitingBytesMax: 1000 })
     send(outbound, messageOf({ qos: 1, payload: 'a' }))
     const [first] = target.publishes()
     target.unsentBytes = 900
     for (const size of [200, 50]) send(outbound, messageOf({ qos: 1, payload: 'x'.repeat(size) }))
-    outbound.onPuback(first!.packetId) // an acknowledgement is no room in the output
+    outbound.onPuback(first!.packetId) // an acknowledgement frees no buffer space
     expect(target.publishes()).toEqual([]) // and the small one does not overtake the large one
     target.unsentBytes = 790
     target.onRoom!()
@@ -340,7 +340,7 @@ describe('topic aliases towards the client', () => {
   const topics = (publishes: readonly Publish[]) =>
     publishes.map(({ topic, properties }) => `${topic}:${properties.topicAlias ?? '-'}`)
 
-  test('are set with the topic and then stand for it', () => {
+  test('are sent with the topic first and then replace it', () => {
     const { outbound, target } = setup({ clientTopicAliasMax: 2 })
     for (const topic of ['topic/a', 'topic/a', 'topic/b', 'topic/c', 'topic/b', 'topic/a']) {
       send(outbound, messageOf({ topic }))

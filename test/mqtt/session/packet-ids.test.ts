@@ -16,14 +16,14 @@ describe('packet ids', () => {
     })
   }
 
-  test('an id is given again only after it is free, and then not at once', () => {
+  test('an id is reused only after it is freed, and not immediately', () => {
     const ids = new PacketIds(1, 65_535)
     const id = ids.take(AWAITS_PUBACK)
     ids.free(id)
     expect(ids.take(AWAITS_PUBACK)).not.toBe(id)
   })
 
-  test('every id is given before one is refused', () => {
+  test('allocation fails only when every id is in use', () => {
     const ids = new PacketIds(32_768, 65_535)
     const taken = new Set<number>()
     for (let i = 0; i < 32_768; i++) taken.add(ids.take(AWAITS_PUBREC))
@@ -35,7 +35,7 @@ describe('packet ids', () => {
     expect(ids.take(AWAITS_PUBREC)).toBe(40_000)
   })
 
-  test('the two ends of the range belong to it', () => {
+  test('both ends of the range are allocated', () => {
     const ids = new PacketIds(1, 65_535)
     ids.reserve(65_535, AWAITS_PUBCOMP)
     expect(ids.state(65_535)).toBe(AWAITS_PUBCOMP)

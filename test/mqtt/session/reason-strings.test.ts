@@ -9,26 +9,26 @@ import {
   publishReason,
 } from '../../../src/mqtt/session/reason-strings.ts'
 
-describe('what plugins say to clients', () => {
+describe('strings from plugins', () => {
   test('a reason is cut at 1,024 characters', () => {
     expect(boundedReason('x'.repeat(1024))).toHaveLength(1024)
     expect(boundedReason('x'.repeat(100_000))).toBe('x'.repeat(1024))
     expect(boundedReason('')).toBe('')
   })
 
-  test('never inside a surrogate pair', () => {
+  test('a reason is never cut inside a surrogate pair', () => {
     expect(boundedReason(`${'x'.repeat(1023)}😀`)).toBe('x'.repeat(1023))
     expect(boundedReason(`${'x'.repeat(1022)}😀 and more`)).toBe(`${'x'.repeat(1022)}😀`)
   })
 
-  test('and may be encoded, whatever it holds [MQTT-1.5.4-2]', () => {
+  test('a reason can always be encoded [MQTT-1.5.4-2]', () => {
     expect(boundedReason('a\0b')).toBe('a\ufffdb')
     const reasonString = boundedReason('\u{10ffff}\0'.repeat(60_000))
     const packet = { type: 'disconnect', reasonCode: 0x80, properties: { reasonString } } as const
     expect(encodePacket(packet, 5).length).toBeLessThan(5_000)
   })
 
-  test('a name goes out whole or not at all', () => {
+  test('an identifier is sent whole or omitted', () => {
     expect(isSendable('other:1883')).toBe(true)
     expect(isSendable('ä'.repeat(32_767))).toBe(true)
     expect(isSendable('ä'.repeat(32_768))).toBe(false)
@@ -53,7 +53,7 @@ describe('reason codes', () => {
     }
   })
 
-  test('what is allowed is told as it is, the rest by its relative', () => {
+  test('an allowed code is unchanged, and others map to the closest allowed one', () => {
     expect(connackReason(REASON.BANNED)).toBe(REASON.BANNED)
     expect(connackReason(REASON.SESSION_TAKEN_OVER)).toBe(REASON.SERVER_UNAVAILABLE)
     expect(connackReason(REASON.SERVER_SHUTTING_DOWN)).toBe(REASON.SERVER_UNAVAILABLE)

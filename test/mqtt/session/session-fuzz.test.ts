@@ -25,7 +25,7 @@ const TOO_LONG = Buffer.alloc(65_536)
 const TALKATIVE = '😀'.repeat(2000)
 const METHODS = ['A', 'A', 'A', undefined, 'B']
 
-/** Any input at any time: what a hostile client, a slow plugin and a dying transport can bring together. */
+/** A random input, as a misbehaving client, a slow plugin or a failing transport could produce at any time. */
 function anyInput(random: Random): Input {
   const pick = <Item>(items: readonly Item[]): Item => items[random.below(items.length)]!
   const method = pick(METHODS)
@@ -110,15 +110,15 @@ class Rules {
   }
 }
 
-describe('a session holds its rules', () => {
+describe('a session keeps its invariants', () => {
   for (const seed of seeds(4)) {
-    test(`whatever comes in whatever order, seed=${seed}`, () => {
+    test(`for any inputs in any order, seed=${seed}`, () => {
       const random = seededRandom(seed)
       const ends = { opened: 0, reauthenticated: 0, closed: 0 }
       for (let life = 0; life < 3000; life++) {
         const session = new Session(0, { connectTimeoutMs: 100, packetBytesMax: 1000 })
         const rules = new Rules()
-        // Half of the lives begin well, so that enough of them get far.
+        // Half of the sessions start with a valid handshake, so that enough of them reach the open state.
         const begin: Input[] = life % 2 === 0 ? [] : opening(random)
         for (let i = 0; i < 25; i++) {
           const effects = session.step(begin[i] ?? anyInput(random), i * 2)

@@ -12,7 +12,7 @@ type Options = Record<string, string | number | true>
 
 describe('session', () => goldenScripts(join(import.meta.dirname, 'scripts'), interpreter))
 
-test('of a CONNECT that was answered nothing large is kept', () => {
+test('the large fields of an accepted CONNECT are not kept', () => {
   const session = new Session(0, { connectTimeoutMs: 10_000, packetBytesMax: 1_048_576 })
   const large = Buffer.alloc(60_000, 'x')
   const userProperties = Array.from({ length: 10 }, (): [string, string] => [`${large}`, `${large}`])
@@ -31,7 +31,10 @@ test('of a CONNECT that was answered nothing large is kept', () => {
   expect(session.connect!.properties).toEqual({ authenticationMethod: 'token', sessionExpiryInterval: 60 })
 })
 
-/** Speaks to one session: `connect version=5 id=c1`, `accept`, `attach`, `subscribe f qos=1`, `tick at=1000`, ... */
+/**
+ * Interprets script commands for one session: `connect version=5 id=c1`, `accept`, `attach`, `subscribe f qos=1`, `tick
+ * at=1000`, ...
+ */
 function interpreter(): (command: string) => string[] {
   const session = new Session(0, { connectTimeoutMs: 10_000, packetBytesMax: 1_048_576 })
   const settings = defaultSettings()

@@ -60,17 +60,17 @@ describe('SUBSCRIBE', () => {
     expect(refusals(['a'], { subscriptionIdentifierEnabled: false })).toEqual([0])
   })
 
-  test('of a bridge has the options by which messages do not go round in circles', () => {
+  test('of a bridge gets the options that prevent message loops', () => {
     const packet = subscribeOf(['a', '$share/g/a'])
     const judged = judgeSubscribe(packet, [true, true], { version: 4, bridge: true }, settingsOf())
-    // A group's messages go to any member: there is no own one to leave out [MQTT-3.8.3-4].
+    // No Local is not allowed on a shared subscription [MQTT-3.8.3-4].
     expect(judged.map(({ options }) => options)).toMatchObject([
       { noLocal: true, retainAsPublished: true },
       { noLocal: false, retainAsPublished: true },
     ])
   })
 
-  test('each filter has its own answer from the authorization', () => {
+  test('each filter has its own authorization result', () => {
     const packet = subscribeOf(['a', 'b', 'c'])
     const judged = judgeSubscribe(packet, [true, false], { version: 5, bridge: false }, settingsOf())
     expect(judged.map(({ refusal }) => refusal)).toEqual([0, 0x87, 0x87])

@@ -4,7 +4,7 @@ import type { Connect, Subscription, Will } from '../../../src/mqtt/codec/index.
 import type { Identity, TenantSettings } from '../../../src/plugin/index.ts'
 import { defaultSettings } from '../../../src/tenant/index.ts'
 
-/** Makers of values: what a test does not name has a plain value. */
+/** Factories for test values. Fields that a test does not set get simple defaults. */
 
 export function connectOf(fields: Partial<Connect> = {}): Connect {
   return {

@@ -7,7 +7,7 @@ import { PAYLOAD_BYTES_MAX, type Stream, WINDOW_BYTES } from '../../../../src/mq
 import { ManualClock } from '../../../plugin/helpers.ts'
 import { seeds } from '../../../sim/seeds.ts'
 
-/** One direction. It keeps what it is given, not a copy, until it has passed it on: as a socket that is full does. */
+/** One direction of a pipe. Like a full socket, it keeps the written buffers uncopied until it delivers them. */
 class Pipe {
   onData: (buffer: Buffer) => void = () => {}
   onDrain = () => {}
@@ -107,7 +107,7 @@ class Rig {
   }
 }
 
-/** Views of it differ from one another. */
+/** Random bytes, so that different slices have different contents. */
 const NOISE = (() => {
   const random = seededRandom(0)
   return Buffer.from(Array.from({ length: 2 ** 19 }, () => random.below(256)))
@@ -118,7 +118,7 @@ function someBytes(random: Random): Buffer {
   return NOISE.subarray(start, start + random.below(2 ** (1 + random.below(18))))
 }
 
-describe('whatever is written, paused and cut', () => {
+describe('with random writes, pauses and splits', () => {
   test.each(seeds(40))('all bytes arrive in order, then the end, and nothing is left: seed=%i', (seed) => {
     const random = seededRandom(seed)
     const rig = new Rig()
@@ -152,7 +152,7 @@ test('all streams of a turn share one write', () => {
   expect(rig.pipes[0].writes).toBe(1)
 })
 
-test('whoever keeps its last view keeps no memory of its own alive', () => {
+test('a retained view of input does not keep the chunk of the pipe alive', () => {
   const rig = new Rig()
   const kept = new Set<ArrayBufferLike>()
   for (let i = 0; i < 10; i++) {
@@ -167,7 +167,7 @@ test('whoever keeps its last view keeps no memory of its own alive', () => {
 test.each([
   [1_000_000, WINDOW_BYTES + PAYLOAD_BYTES_MAX],
   [1, 1_100],
-])('who does not read holds up its own writer, and nobody else: writes of %i bytes', (size, heldMax) => {
+])('a stalled reader blocks only its own writer: writes of %i bytes', (size, heldMax) => {
   const rig = new Rig()
   const [writer, deaf] = rig.open()
   const [other, reader] = rig.open()
@@ -184,7 +184,7 @@ test.each([
   expect([deaf.hasAllOf(writer), writer.stream.writableBytes, writer.told]).toEqual([true, 0, ['drained']])
 })
 
-test('what a pipe does not take is bounded: streams keep the rest as their own, and all get their turn', () => {
+test('the pipe buffer is bounded: excess output stays in the streams, and all of them make progress', () => {
   const rig = new Rig()
   const pairs = Array.from({ length: 200 }, () => rig.open())
   for (const [writer] of pairs) writer.write(NOISE.subarray(0, 100_000))
@@ -195,7 +195,7 @@ test('what a pipe does not take is bounded: streams keep the rest as their own, 
   expect(pairs.filter(([writer, reader]) => !reader.hasAllOf(writer))).toEqual([])
 })
 
-test('who is paused hears of the end behind the last bytes, however much later, and why it came', () => {
+test('a paused stream gets the end and its error after the last bytes, however late it resumes', () => {
   const rig = new Rig()
   const [node, client] = rig.open()
   node.pause()
@@ -211,7 +211,7 @@ test('who is paused hears of the end behind the last bytes, however much later, 
   expect(rig.channels.map(({ streams }) => streams)).toEqual([0, 0])
 })
 
-test('through a bridge, what one side does not take stays with the other, not in between', () => {
+test('a bridge applies backpressure instead of buffering', () => {
   const rig = new Rig()
   const [client, socket] = rig.open()
   const [inProcess, node] = rig.open()
@@ -227,7 +227,7 @@ test('through a bridge, what one side does not take stays with the other, not in
   expect([client.hasAllOf(node), node.hasAllOf(client)]).toEqual([true, true])
 })
 
-test('an end that nobody takes does not wait for ever', () => {
+test('end times out if the other side never reads', () => {
   const rig = new Rig()
   const [node, client] = rig.open()
   client.pause()
@@ -239,7 +239,7 @@ test('an end that nobody takes does not wait for ever', () => {
   expect([node.told, client.told]).toEqual(Array(2).fill(['released', 'closed null']))
 })
 
-test('a stream that is closed is told so once, after the call, and gets nothing more', () => {
+test('a closed stream gets one asynchronous onClose and no further data', () => {
   const rig = new Rig()
   const [node, client] = rig.open()
   client.write(Buffer.from('on its way'))
@@ -251,7 +251,7 @@ test('a stream that is closed is told so once, after the call, and gets nothing 
   expect([node.told, node.bytes]).toEqual([['released', 'closed null'], 0])
 })
 
-test('a note that fits no frame is not sent', () => {
+test('a control message that does not fit in a frame is not sent', () => {
   const rig = new Rig()
   const notes = [{ text: 'x'.repeat(PAYLOAD_BYTES_MAX) }, { text: 'ü' }]
   expect(notes.map((note) => rig.channels[0]!.note(7, note))).toEqual([false, true])

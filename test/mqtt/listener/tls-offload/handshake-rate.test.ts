@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest'
 import { Rush } from '../../../../src/mqtt/listener/tls-offload/handshake-rate.ts'
 
-/** The answers to `count` clients, one every `everyMs`. */
+/** Returns the detector's results for `count` clients, one every `everyMs`. */
 function arrive(rush: Rush, fromMs: number, count: number, everyMs = 0): string[] {
   return Array.from({ length: count }, (_, i) => rush.arrive(fromMs + i * everyMs))
 }
 
-test('two clients a second are no rush, however long; three become one', () => {
+test('two clients per second are never a burst, but three become one', () => {
   expect(new Set(arrive(new Rush(), 0, 10_000, 500))).toEqual(new Set(['calm']))
   expect(arrive(new Rush(), 0, 100, 333).at(-1)).toBe('goes-on')
 })
 
-test('the twenty-first at once begins one', () => {
+test('the twenty-first simultaneous client begins a burst', () => {
   expect(arrive(new Rush(), 5_000, 23)).toEqual([...Array(20).fill('calm'), 'begins', 'goes-on', 'goes-on'])
 })
 

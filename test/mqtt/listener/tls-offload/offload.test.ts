@@ -30,7 +30,7 @@ interface Setup {
   onOpen?: (seen: Seen) => void
 }
 
-/** A listener with TLS processes, whose time passes only when the test says so. */
+/** Starts a listener with TLS processes and a manual clock. */
 async function start({ listener: options, program = built, handshakeTimeoutMs = 5_000, onOpen }: Setup = {}) {
   const manual = new ManualClock()
   const clock = { now: systemClock.now, monotonic: () => manual.monotonic(), after: manual.after.bind(manual) }
@@ -48,7 +48,7 @@ async function start({ listener: options, program = built, handshakeTimeoutMs = 
     ...{ ...opened, offload, manual },
     warnings: () => logger.lines.filter(({ level }) => level === 'warn').map(({ fields }) => fields),
     errors: () => logger.lines.filter(({ level }) => level === 'error').map(({ fields }) => fields.error),
-    /** Lets time pass, no faster than the processes answer. */
+    /** Advances the clock, no faster than the processes can answer pings. */
     async pass(seconds: number) {
       for (let left = seconds; left > 0; left -= 5) {
         for (const each of offload.processes) each.residentBytes = 0
@@ -56,7 +56,7 @@ async function start({ listener: options, program = built, handshakeTimeoutMs = 
         await until(() => offload.processes.every(({ residentBytes }) => residentBytes > 0))
       }
     },
-    /** As many as are no rush yet; they leave at once. */
+    /** Connects and closes as many clients as are allowed before a burst begins. */
     async fillUp() {
       const before = listener.counters.handshakeAborted
       for (let i = 0; i < 20; i++) dial(listener).socket.end()
@@ -83,7 +83,7 @@ function lives(pid: number): boolean {
   }
 }
 
-test('of a storm of TLS clients, the thread that moves messages computes the first twenty handshakes and no more', async () => {
+test('in a burst of TLS clients, the main thread does only the first twenty handshakes', async () => {
   const { listener, seen, offload, context } = await start()
   const given = vi.spyOn(Server.prototype, 'emit')
   onTestFinished(() => given.mockRestore())
@@ -100,7 +100,7 @@ test('of a storm of TLS clients, the thread that moves messages computes the fir
   expect(seen.map(({ closed }) => closed)).toEqual(Array(100).fill(null))
 })
 
-describe('a client is served there as it is here', () => {
+describe('a TLS process serves a client like the node does', () => {
   test('its certificate is required and described, and keys are exchanged on curves', async () => {
     const { listener, fillUp, join, offload } = await start({ listener: { tls: MUTUAL } })
     await fillUp()
@@ -132,7 +132,7 @@ describe('a client is served there as it is here', () => {
     ])
   })
 
-  test('a session that began here is resumed there', async () => {
+  test('a TLS session that began in the node is resumed in the process', async () => {
     const { fillUp, join, offload, listener } = await start({ listener: { tls: MUTUAL } })
     const first = secure(listener, DEVICE)
     const session = await new Promise<Buffer>((resolve) => first.socket.once('session', resolve))
@@ -189,7 +189,7 @@ describe('a client is served there as it is here', () => {
     expect(listener.counters).toMatchObject({ open: 0, handshaking: 0, handshakeTimeouts: 1 })
   })
 
-  test('neither side gets more than it takes, and nothing is lost, also of one that left meanwhile', async () => {
+  test('backpressure works in both directions and no data is lost, even if the client leaves meanwhile', async () => {
     const { fillUp, join } = await start({ onOpen: ({ transport }) => transport.pause() })
     await fillUp()
     const { client, node } = await join()
@@ -211,7 +211,7 @@ describe('a client is served there as it is here', () => {
     expect([Buffer.concat(node.received).equals(up), Buffer.concat(got).equals(down)]).toEqual([true, true])
   })
 
-  test('what it sends after the end is heard by whoever listens on', async () => {
+  test('input after end still reaches a new onData handler', async () => {
     const { fillUp, join } = await start()
     await fillUp()
     const { client, node } = await join({ allowHalfOpen: true } as ConnectionOptions)
@@ -226,7 +226,7 @@ describe('a client is served there as it is here', () => {
 })
 
 describe('the processes', () => {
-  test('a later rush goes where it disturbs the fewest; who comes in between stays here', async () => {
+  test('a later burst goes to the emptiest process, and clients between bursts stay in the node', async () => {
     const { fillUp, join, pass, offload } = await start()
     const rush = async (count: number) => {
       await fillUp()
@@ -245,7 +245,7 @@ describe('the processes', () => {
     expect([...first, calm.client].filter(({ closed }) => closed)).toEqual([])
   })
 
-  test('one that dies takes its clients along; for a while the node serves all itself', async () => {
+  test('a dead process disconnects its clients, and the node then serves all clients for a while', async () => {
     const { listener, fillUp, join, manual, offload, errors, context } = await start()
     await fillUp()
     const { client, node } = await join()
@@ -263,7 +263,7 @@ describe('the processes', () => {
     expect(offload.processes).toHaveLength(1)
   })
 
-  test('one that is stuck is killed, and those who wait for it are closed', async () => {
+  test('a stuck process is killed, and its waiting clients are closed', async () => {
     const { listener, fillUp, join, manual, offload, errors } = await start()
     await fillUp()
     const { client } = await join()
@@ -278,7 +278,7 @@ describe('the processes', () => {
     expect([errors(), listener.counters.open]).toEqual([['The process does not respond to pings'], 0])
   })
 
-  test('one tells its memory, and ends a minute after its last client', async () => {
+  test('a process reports its memory, and exits a minute after its last client', async () => {
     const { fillUp, join, pass, manual, offload, errors, listener } = await start()
     await fillUp()
     const { client } = await join()
