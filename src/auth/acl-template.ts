@@ -4,15 +4,15 @@ import type { AclSubject } from './acl.ts'
 type Name = 'clientId' | 'user' | 'tenant'
 const NAMES: Readonly<Record<string, Name>> = { c: 'clientId', u: 'user', t: 'tenant' }
 
-/** One level of the pattern: fixed texts with names between them. */
+/** One level of a pattern: a sequence of literal strings and placeholders. */
 type Level = readonly (string | { readonly name: Name })[]
 
 /**
- * A topic pattern of a rule: an MQTT filter in which `%c` stands for the client id, `%u` for the user, `%t` for the
- * tenant and `%%` for a percent sign.
+ * The topic pattern of an ACL rule: an MQTT filter in which `%c` stands for the client id, `%u` for the user, `%t` for
+ * the tenant and `%%` for a percent sign.
  *
- * Clients choose their names. One that is empty, holds `+`, `#`, `/` or U+0000, or begins with `$` is never filled in:
- * an allowing pattern then allows nothing, a denying one denies the whole level.
+ * Clients choose their own names, so a name is not substituted if it is empty, contains `+`, `#`, `/` or U+0000, or
+ * begins with `$`. An allow pattern then matches nothing, and a deny pattern matches any value at that level.
  */
 export class TopicTemplate {
   readonly usesClientId: boolean
@@ -26,7 +26,7 @@ export class TopicTemplate {
     this.#fixed = names.length === 0 ? levels.map((level) => level.join('')).join('/') : null
   }
 
-  /** The template, or what is wrong with it, to stand after "topic pattern ... ". */
+  /** Returns the template, or an error text that completes the sentence "topic pattern ... ". */
   static parse(text: string): TopicTemplate | string {
     const levels: Level[] = []
     for (const level of text.split('/')) {
@@ -36,12 +36,12 @@ export class TopicTemplate {
     }
     const example = levels.map((level) => level.map((part) => (typeof part === 'string' ? part : 'x')).join(''))
     const filter = example.join('/')
-    if (!isValidTopicFilter(filter)) return 'is no topic filter'
-    if (isShared(filter)) return 'is a shared filter; name the filter inside it'
+    if (!isValidTopicFilter(filter)) return 'is not a valid topic filter'
+    if (isShared(filter)) return 'is a shared subscription; use the filter without the share prefix'
     return new TopicTemplate(levels)
   }
 
-  /** The filter for one client; null where its names may not be filled in and the rule allows. */
+  /** Substitutes one client's names. Returns null for an allow rule if a name is unsafe to substitute. */
   fill(subject: AclSubject, effect: 'allow' | 'deny'): string | null {
     if (this.#fixed !== null) return this.#fixed
     const filled: string[] = []
@@ -60,7 +60,7 @@ function parseLevel(level: string): Level | string {
     if (token === '%%') parts.push('%')
     else if (!token.startsWith('%')) parts.push(token)
     else if (NAMES[token.slice(1)] !== undefined) parts.push({ name: NAMES[token.slice(1)]! })
-    else return `holds ${JSON.stringify(token)}: expected %c (client id), %u (user), %t (tenant) or %%`
+    else return `contains ${JSON.stringify(token)}: expected %c (client id), %u (user), %t (tenant) or %%`
   }
   return parts
 }

@@ -4,10 +4,12 @@ import { filterCovers, filtersOverlap } from './filter-subset.ts'
 import { globMatches } from './glob.ts'
 
 /**
- * Ordered rules about topics. The first rule that fits the client and the topic decides; where none does, `byDefault`.
+ * An ordered list of topic rules. The first rule that matches the client and the topic wins; if none does, `byDefault`
+ * applies.
  *
- * A subscription is judged as the set of all topics that it could bring: it is allowed only if one allowed pattern
- * covers it before a denied pattern touches it. So a client that may subscribe may receive everything that comes.
+ * A subscription is treated as the set of all topics that its filter matches. It is allowed only if an allow pattern
+ * covers that whole set before any deny pattern overlaps it. A client may therefore receive every message of an allowed
+ * subscription.
  */
 export interface Acl {
   byDefault: 'allow' | 'deny'
@@ -17,14 +19,16 @@ export interface Acl {
 export interface AclRule {
   effect: 'allow' | 'deny'
   action: 'publish' | 'subscribe' | 'both'
-  /** Patterns with `*`, any of which must fit; null = everybody. Anonymous clients have the user name ''. */
+  /**
+   * Glob patterns with `*`, of which one must match; null matches every user. Anonymous clients have the user name ''.
+   */
   users: readonly string[] | null
   tenants: readonly string[] | null
   clients: readonly string[] | null
   topics: readonly TopicTemplate[]
 }
 
-/** Whom the rules are asked about. */
+/** The client for which the ACL is evaluated. */
 export interface AclSubject {
   tenant: string
   user: string
@@ -38,7 +42,7 @@ interface Entry {
   filter: string
 }
 
-/** The rules of a file, by the users that they name, so that thousands of rules for one user each stay cheap. */
+/** Indexes ACL rules by user name, so that an ACL with thousands of per-user rules stays cheap to evaluate. */
 export class AclIndex {
   readonly #byDefault: boolean
   readonly #ofUser = new Map<string, number[]>()
@@ -61,16 +65,18 @@ export class AclIndex {
     }
   }
 
-  /** What holds for one client. `shared` is true where every client of this user and tenant gets the same. */
+  /**
+   * Compiles the ACL of one client. `shared` is true if the result is the same for all clients of this user and tenant.
+   */
   compile(subject: AclSubject): { acl: ClientAcl; shared: boolean } {
     const publish: Entry[] = []
     const subscribe: Entry[] = []
     let shared = true
     for (const order of this.#candidates(subject.user)) {
       const rule = this.#rules[order]!
-      if (!fits(rule.tenants, subject.tenant) || !fits(rule.users, subject.user)) continue
+      if (!matchesAny(rule.tenants, subject.tenant) || !matchesAny(rule.users, subject.user)) continue
       if (rule.clients !== null || rule.topics.some((topic) => topic.usesClientId)) shared = false
-      if (!fits(rule.clients, subject.clientId)) continue
+      if (!matchesAny(rule.clients, subject.clientId)) continue
       for (const topic of rule.topics) {
         const filter = topic.fill(subject, rule.effect)
         if (filter === null) continue
@@ -88,7 +94,7 @@ export class AclIndex {
   }
 }
 
-/** The rules as they hold for one client, with its names filled in. */
+/** The rules that apply to one client, with placeholders substituted. */
 export class ClientAcl {
   readonly #publish: Decisions
   readonly #subscribe: Decisions
@@ -106,7 +112,7 @@ export class ClientAcl {
     return this.#subscribe.decide(topic)
   }
 
-  /** A shared filter is judged by what it shares. */
+  /** A shared subscription is checked by the filter after its share name. */
   subscribe(filter: string): boolean {
     if (!isShared(filter)) return this.#subscribe.decideFilter(filter)
     const shared = parseSharedFilter(filter)
@@ -115,8 +121,8 @@ export class ClientAcl {
 }
 
 /**
- * On the path of every PUBLISH: one lookup, then the patterns before it. 0.6 us with 20 patterns
- * (`bench/micro/permissions.ts` measures it).
+ * The rules for one action. Hot path: each PUBLISH costs one map lookup, plus a match against the wildcard patterns
+ * that precede the entry found. That takes 0.6 us with 20 patterns (`bench/micro/permissions.ts`).
  */
 class Decisions {
   /** The first entry for a filter without wildcards. */
@@ -140,7 +146,7 @@ class Decisions {
     for (let i = 0; i < this.#patterns.length; i++) {
       const entry = this.#patterns[i]!
       if (entry.order > before) break
-      if (topicMatches(entry.filter, seenBy(entry, topic))) return entry.allow
+      if (topicMatches(entry.filter, maskDollar(entry, topic))) return entry.allow
     }
     return literal === undefined ? this.#byDefault : literal.allow
   }
@@ -150,7 +156,7 @@ class Decisions {
     for (const entry of this.#inOrder) {
       if (entry.allow) {
         if (filterCovers(entry.filter, filter)) return true
-      } else if (filtersOverlap(entry.filter, seenBy(entry, filter))) {
+      } else if (filtersOverlap(entry.filter, maskDollar(entry, filter))) {
         return false
       }
     }
@@ -159,15 +165,16 @@ class Decisions {
 }
 
 /**
- * A leading wildcard does not reach topics that begin with `$` [MQTT-4.7.2-1]. That is right where it allows; but
- * who denies `#` means everything, so that a denied pattern sees such a topic without its `$`.
+ * Returns the topic to match against a rule. A leading wildcard does not match topics that begin with `$`
+ * [MQTT-4.7.2-1]. That is right for allow rules, but a rule that denies `#` is meant to deny everything, so the `$` is
+ * masked for deny rules.
  */
-function seenBy(entry: Entry, topicOrFilter: string): string {
+function maskDollar(entry: Entry, topicOrFilter: string): string {
   if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24) return topicOrFilter
   const first = entry.filter.charCodeAt(0)
   return first === 0x23 || first === 0x2b ? `_${topicOrFilter.slice(1)}` : topicOrFilter
 }
 
-function fits(patterns: readonly string[] | null, text: string): boolean {
+function matchesAny(patterns: readonly string[] | null, text: string): boolean {
   return patterns === null || patterns.some((pattern) => globMatches(pattern, text))
 }

@@ -2,21 +2,23 @@ import { createHmac, randomBytes } from 'node:crypto'
 import { ExpiringMap } from './expiring-map.ts'
 
 export interface CredentialMemoryOptions {
-  /** Right passwords that are remembered; wrong ones have a tenth of it, so that guessing drives none out. */
+  /**
+   * Maximum cached correct passwords. Wrong ones have a separate cache a tenth of that size, so guessing evicts no
+   * correct one.
+   */
   entriesMax: number
-  /** How long a right password is believed without hashing it again. */
+  /** How long a correct password is accepted without hashing it again. */
   acceptedMs: number
-  /** How long a wrong one is refused without hashing it again; short, since it only spares the hasty. */
+  /** How long a wrong password is refused without hashing it again. Short, because it only absorbs rapid retries. */
   refusedMs: number
 }
 
 /**
- * Remembers the outcome of password checks, so that ten thousand clients that come back at once do not hash ten
- * thousand times.
+ * Caches the results of password checks, so that a mass reconnect does not cost one hash per client.
  *
- * It holds no password: an entry is an HMAC under a key that never leaves the process, over user, stored hash and
- * password. What it says stays true whatever becomes of the file: a changed password has another stored hash, so that
- * its old entry is never met again.
+ * It stores no passwords. An entry is an HMAC of the user, the stored hash and the password, under a key that never
+ * leaves the process. Entries need no invalidation: a changed password has a new stored hash, so its old entry is never
+ * looked up again.
  */
 export class CredentialMemory {
   readonly #key = randomBytes(32)
@@ -34,7 +36,7 @@ export class CredentialMemory {
     return this.#accepted.size + this.#refused.size
   }
 
-  /** The fields' lengths are part of it: no two different pairs give the same bytes. */
+  /** Returns the cache key. The field lengths are included, so that different inputs never produce the same bytes. */
   keyOf(user: string, stored: string, password: Uint8Array): string {
     return createHmac('sha256', this.#key)
       .update(`${user.length}:${stored.length}:${user}${stored}`)

@@ -1,4 +1,4 @@
-/** Remembers values for a time each; when there are too many, the least recently used one goes first. */
+/** An LRU cache in which each entry has its own expiry time. */
 export class ExpiringMap<Value> {
   readonly #entries = new Map<string, { value: Value; untilMs: number }>()
   readonly #entriesMax: number

@@ -13,7 +13,7 @@ import { JwtAuth } from './jwt/index.ts'
 import type { JwtOptions } from './jwt/options.ts'
 import { NoAuth } from './none.ts'
 
-/** Who decides about clients, and what it needs for that. */
+/** Selects the auth plugin and carries its options. */
 export interface AuthChoice {
   /** `none`, `file`, `jwt`, `http`, or a module: see `plugin/loader.ts`. */
   auth: string
@@ -23,14 +23,14 @@ export interface AuthChoice {
   authJwt?: JwtOptions
   /** Needed with `auth: http`. */
   authHttp?: AuthHttpOptions
-  /** Relative paths are taken from here. */
+  /** The directory against which relative paths are resolved. */
   folder: string
-  /** What a listener takes from client certificates. */
+  /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
   /** See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
   hashesMax?: number
-  /** For key sets and webhooks. */
+  /** Used for requests to JWKS endpoints and webhooks. */
   http?: HttpEnvironment
   clock: Clock
   logger: Logger
@@ -38,14 +38,16 @@ export interface AuthChoice {
 
 export interface ChosenAuth {
   plugin: AuthPlugin
-  /** True for what FlockMQ brings along. */
+  /** True for the built-in plugins. */
   trusted: boolean
 }
 
-/** Of the host's deadline: what is asked elsewhere is given up first, so that it can be told why. */
+/**
+ * The fraction of the plugin deadline that a webhook call gets. It times out first, so that the real cause is reported.
+ */
 const CALL_SHARE = 0.9
 
-/** The auth plugin that the configuration names; `load` brings a module's. */
+/** Creates the configured auth plugin. `load` is called if the configuration names a module. */
 export async function chooseAuth(
   choice: AuthChoice,
   guard: GuardOptions,
@@ -64,7 +66,7 @@ export async function chooseAuth(
       return { plugin: new HttpAuth(authHttp, { ...guard, deadlineMs }, choice.http), trusted: true }
     }
     case 'file': {
-      if (!authFile?.path) throw missing(auth, 'no file of users is given')
+      if (!authFile?.path) throw missing(auth, 'no users file is given')
       const plugin = new FileAuth({
         path: resolve(folder, authFile.path),
         aclPath: authFile.acl === null ? null : resolve(folder, authFile.acl),

@@ -1,25 +1,25 @@
 import type { Permissions } from '../plugin/contract.ts'
 import type { AclSubject, ClientAcl } from './acl.ts'
 
-/** What the file says now, for one client. A new object after every reload. */
+/** The current rules of the users file. Every reload creates a new object. */
 export interface FileRules {
-  /** False where the user is gone from the file: nothing is allowed any more. */
+  /** False if the user is no longer in the file. Everything is then denied. */
   admits(subject: FileSubject): boolean
-  /** True where no rule can forbid this user anything. */
+  /** True if no rule can deny this user anything. */
   permitsAll(subject: FileSubject): boolean
   compile(subject: FileSubject): ClientAcl
 }
 
 export interface FileSubject extends AclSubject {
-  /** How the client came in: by password, by certificate, or without a name. */
+  /** How the client authenticated. */
   by: 'password' | 'certificate' | 'anonymous'
 }
 
 /**
- * The permissions of one connection. They follow the file: after a reload the next check asks the new rules.
+ * The permissions of one connection under `auth: file`. After a reload, the next check uses the new rules.
  *
- * The rules are filled in at the first check, so that an idle connection holds four fields. Hot path: a publisher
- * mostly repeats its last topic, so that answer is kept.
+ * The ACL is compiled at the first check, so an idle connection uses little memory. Hot path: publishers usually repeat
+ * their last topic, so the decision for it is cached.
  */
 export class FilePermissions implements Permissions {
   readonly atHand = true
@@ -29,7 +29,7 @@ export class FilePermissions implements Permissions {
   #acl: ClientAcl | null = null
   #admitted = false
   #lastTopic: string | null = null
-  #lastAnswer = false
+  #lastDecision = false
 
   constructor(current: { readonly rules: FileRules }, subject: FileSubject) {
     this.#current = current
@@ -46,24 +46,24 @@ export class FilePermissions implements Permissions {
   }
 
   publish(topic: string): boolean {
-    if (this.#rules !== this.#current.rules) this.#follow()
-    else if (topic === this.#lastTopic) return this.#lastAnswer
-    this.#lastAnswer = this.#admitted && (this.#acl === null || this.#acl.publish(topic))
+    if (this.#rules !== this.#current.rules) this.#refresh()
+    else if (topic === this.#lastTopic) return this.#lastDecision
+    this.#lastDecision = this.#admitted && (this.#acl === null || this.#acl.publish(topic))
     this.#lastTopic = topic
-    return this.#lastAnswer
+    return this.#lastDecision
   }
 
   subscribe(filter: string): boolean {
-    if (this.#rules !== this.#current.rules) this.#follow()
+    if (this.#rules !== this.#current.rules) this.#refresh()
     return this.#admitted && (this.#acl === null || this.#acl.subscribe(filter))
   }
 
   receive(topic: string): boolean {
-    if (this.#rules !== this.#current.rules) this.#follow()
+    if (this.#rules !== this.#current.rules) this.#refresh()
     return this.#admitted && (this.#acl === null || this.#acl.receive(topic))
   }
 
-  #follow(): void {
+  #refresh(): void {
     const { rules } = this.#current
     this.#rules = rules
     this.#admitted = rules.admits(this.#subject)

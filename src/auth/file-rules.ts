@@ -4,13 +4,13 @@ import type { FileRules, FileSubject } from './file-permissions.ts'
 import { costMicroseconds, decoyPassword, type StoredPassword, verifyPassword } from './password.ts'
 import { type FileUser, type UsersFile, userKey } from './users-file.ts'
 
-/** Compiled rules that several connections share are kept for so many users. */
+/** Maximum number of users whose compiled ACL is cached and shared between connections. */
 const SHARED_MAX = 10_000
 
-/** One reading of the files, ready to be asked. Never changes; a reload makes another one. */
+/** An immutable snapshot of the users and ACL files. A reload creates a new one. */
 export class FileRuleSet implements FileRules {
   readonly users: ReadonlyMap<string, FileUser>
-  /** Checked in place of an unknown user's password; as costly as the costliest. */
+  /** A dummy hash that is checked for unknown users. It costs as much as the most expensive real one. */
   readonly decoy: StoredPassword
   readonly #anonymous: boolean
   readonly #acl: AclIndex | null
@@ -28,14 +28,17 @@ export class FileRuleSet implements FileRules {
     return new FileRuleSet({ users: new Map(), anonymous: false, acl: null })
   }
 
-  /** Takes the same time for every user and for none. */
+  /** Verifies a password in about the same time for every user, known or not. */
   async verify(stored: StoredPassword, password: Uint8Array): Promise<boolean> {
     const right = await verifyPassword(stored, password)
     if (costMicroseconds(stored) < costMicroseconds(this.decoy)) await verifyPassword(this.decoy, password)
     return right
   }
 
-  /** A certificate needs no entry in the file: who signed it admits. Where an entry has no password, it alone does. */
+  /**
+   * True if the client may connect. A certificate user needs no entry in the file, because the CA vouches for it. An
+   * entry without a password allows only certificate logins.
+   */
   admits(subject: FileSubject): boolean {
     switch (subject.by) {
       case 'certificate':

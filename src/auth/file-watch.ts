@@ -3,15 +3,15 @@ import { stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { Clock } from '../base/clock.ts'
 
-/** In a busy folder many hints become one; also gives an editor the time to finish. */
+/** Debounce delay. It merges the notifications of a busy directory, and gives an editor time to finish writing. */
 const SETTLE_MS = 50
 
 /**
- * Calls `onHint` when one of some files may have changed: at once where the system tells, and every `pollMs` in any
- * case, since network and container file systems often do not. What to do with the hint, {@link fingerprint} tells.
+ * Calls `onHint` when one of the files may have changed: on every file system notification, and also every `pollMs`,
+ * because network and container file systems often send none. Use {@link fingerprint} to detect an actual change.
  *
- * It watches the folders, not the files: a file that is replaced by a rename, as editors and Kubernetes do, is
- * another file.
+ * It watches the directories rather than the files, because editors and Kubernetes replace a file by renaming a new one
+ * over it.
  */
 export class FileWatch {
   readonly #watchers: FSWatcher[] = []
@@ -29,7 +29,7 @@ export class FileWatch {
         watcher.on('error', () => watcher.close())
         this.#watchers.push(watcher)
       } catch {
-        // No more watches, or none on this file system: the poll is enough.
+        // The watch limit is reached, or this file system has no notifications. Polling is sufficient.
       }
     }
     const poll = (): void => {
@@ -55,7 +55,7 @@ export class FileWatch {
   }
 }
 
-/** Differs whenever the content may: which file it is, its size and its time. 'missing' where there is none. */
+/** Returns the file's inode, size and timestamps as a string that changes with its content, or 'missing'. */
 export async function fingerprint(file: string): Promise<string> {
   try {
     const { ino, size, mtimeNs, ctimeNs } = await stat(file, { bigint: true })

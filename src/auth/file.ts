@@ -17,59 +17,60 @@ import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './id
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
 
 export interface FileAuthOptions {
-  /** File of users; may hold the rules too. */
+  /** Path of the users file, which may also contain the ACL. */
   path: string
-  /** File of rules; null = they are in the file of users, or there are none. */
+  /** Path of a separate ACL file; null if the ACL is in the users file or there is none. */
   aclPath: string | null
   clock: Clock
   logger: Logger
-  /** What a listener takes from client certificates. */
+  /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
-  /** False: no listener takes users from certificates, so that all are in the file. Default true. */
+  /** False if no listener takes user names from certificates, so that every user must be in the file. Default true. */
   certificateUsers?: boolean
-  /** Password hashes at a time; each takes a thread of libuv's pool of 4. */
+  /** Maximum number of concurrent password hashes. Each occupies one of libuv's 4 pool threads. */
   hashesMax?: number
-  /** Password hashes that may wait; the next one is refused with 0x89. */
+  /** Maximum number of queued password hashes. Further logins are refused with 0x89. */
   hashesWaitingMax?: number
-  /** How often the files are looked at where the system does not tell of changes. */
+  /** Polling interval, for file systems that send no change notifications. */
   pollMs?: number
 }
 
 const HASHES_MAX = 2
-/** About ten seconds of hashing, as long as a client waits for its CONNACK. */
+/** About ten seconds of hashing, which is as long as a client waits for its CONNACK. */
 const HASHES_WAITING_MAX = 256
-/** Within the host's deadline for an answer, see `node/plugins.ts`. */
+/** Shorter than the default timeout for plugin calls; see `node/plugins.ts`. */
 const HASH_WAIT_MS_MAX = 4_000
 const POLL_MS = 5_000
-/** For so long nobody writes to a file that is written in its place, before it is read. */
-const STILL_MS = 1_000
-const MEMORY = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
+/** A file that is modified in place is read only after it has been unchanged for this long. */
+const QUIET_MS = 1_000
+const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
 
 const NO_ATTRIBUTES: Readonly<Record<string, string>> = Object.freeze({})
 const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
 
 /**
- * `auth: file`: users with hashed passwords and rules about topics in files that may change while the broker runs.
+ * Implements `auth: file`: users with hashed passwords, and an ACL, in files that are reloaded when they change.
  *
- * A password costs a hash of 100 ms once; after that it is remembered until the stored hash changes. An unknown user
- * costs the same hash. A file that cannot be read stops the start; later it is named in the log and the old content stays.
+ * The first login with a password costs a hash of about 100 ms. The result is cached until the stored hash changes. An
+ * unknown user costs the same hash. An unreadable file fails startup; after startup, it is logged and the previous
+ * content stays in effect.
  */
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
   readonly pool: HashPool
-  readonly memory = new CredentialMemory(MEMORY)
+  readonly memory = new CredentialMemory(CACHE_OPTIONS)
   readonly #options: FileAuthOptions
-  /** What permissions follow: replaced by every reload. */
+  /** Shared with every connection's permissions. Each reload replaces `rules`. */
   readonly #current: { rules: FileRuleSet } = { rules: FileRuleSet.empty() }
-  /** Checks under way, by credential: many clients that use one user name share one hash. */
+  /** Password checks in flight, by credential, so that clients with the same user name and password share one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   #generation = 0
   #watch: FileWatch | null = null
   #reloading: Promise<void> | null = null
   #lastRead = ''
-  /** Files that are being written, as they were last seen. */
+  /** The fingerprint of files that are being modified in place, and when it last changed. */
   #changing = { found: '', sinceMs: 0 }
-  #cancelLook: () => void = () => {}
+  #cancelCheck: () => void = () => {}
   #reloadFailures = 0
   #hasInlineRules = false
 
@@ -87,24 +88,24 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return this.#generation
   }
 
-  /** Throws CONFIG_INVALID where a file is missing or wrong. */
+  /** Throws CONFIG_INVALID if a file is missing or invalid. */
   async start(): Promise<void> {
     const { path, aclPath, clock, pollMs } = this.#options
     this.#lastRead = await this.#fingerprint()
     this.#adopt(await this.#read())
     const files = aclPath === null ? [path] : [path, aclPath]
     await warnAboutFileMounts(files, this.#options.logger)
-    this.#watch = new FileWatch(files, clock, pollMs ?? POLL_MS, () => void this.#look())
+    this.#watch = new FileWatch(files, clock, pollMs ?? POLL_MS, () => void this.#checkFiles())
   }
 
   async stop(): Promise<void> {
     this.#watch?.close()
     this.#watch = null
-    this.#cancelLook()
+    this.#cancelCheck()
     await this.#reloading
   }
 
-  /** Reads the files again if one of them changed since they were last read, or tried. Never rejects. */
+  /** Reloads the files if one of them has changed since the last attempt. Never rejects. */
   async reloadIfChanged(): Promise<void> {
     while (this.#reloading !== null) await this.#reloading
     this.#reloading = this.#reload().finally(() => {
@@ -124,7 +125,9 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return this.#checkPassword({ ...subject, by: 'password' }, request.password)
   }
 
-  /** Who has no password in the file may have come by certificate. */
+  /**
+   * A user without a password in the file is assumed to have authenticated by certificate, if any listener allows that.
+   */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null
     const isCertified = !hasPassword && this.#options.certificateUsers !== false
@@ -135,11 +138,15 @@ export class FileAuth implements AuthPlugin, MetricSource {
   collect(sink: MetricSink): void {
     const { pool } = this
     sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)
-    sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes that wait.', pool.waiting)
+    sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting)
     sink.counter('flockmq_auth_hashes_total', 'Password hashes computed.', pool.doneTotal)
-    sink.counter('flockmq_auth_hashes_refused_total', 'Logins refused since too many hashes waited.', pool.refusedTotal)
-    sink.gauge('flockmq_auth_users', 'Users in the file.', this.#current.rules.users.size)
-    sink.counter('flockmq_auth_reload_failures_total', 'Changed files that could not be used.', this.#reloadFailures)
+    sink.counter(
+      'flockmq_auth_hashes_refused_total',
+      'Logins refused because the password hash queue was full.',
+      pool.refusedTotal,
+    )
+    sink.gauge('flockmq_auth_users', 'Users in the users file.', this.#current.rules.users.size)
+    sink.counter('flockmq_auth_reload_failures_total', 'Failed reloads of the users or ACL file.', this.#reloadFailures)
   }
 
   #accept(subject: FileSubject): AuthResult {
@@ -149,11 +156,11 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return { result: 'accepted', identity: { tenant, user, attributes: NO_ATTRIBUTES, permissions } }
   }
 
-  /** A password without a user name (MQTT 5.0 3.1.2.9) proves nobody. */
+  /** Refuses a password without a user name (MQTT 5.0 3.1.2.9), because it identifies no user. */
   #acceptAnonymous(subject: FileSubject, request: AuthRequest): AuthResult {
     if (request.password !== null) return BAD_CREDENTIALS
     if (this.#current.rules.admits(subject)) return this.#accept(subject)
-    return refused(0x87, 'a user name is needed')
+    return refused(0x87, 'a user name is required')
   }
 
   #checkPassword(subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
@@ -167,12 +174,12 @@ export class FileAuth implements AuthPlugin, MetricSource {
     if (known === 'refused') return BAD_CREDENTIALS
     let check = this.#checks.get(key)
     if (check === undefined) {
-      // Who guesses names waits behind who guesses names.
+      // All unknown user names share one queue, so that guessing names does not delay real tenants.
       check = this.pool
         .run(users.has(id) ? subject.tenant : '', () => rules.verify(stored, password))
         .then((right) => {
           this.memory.remember(key, right, this.#options.clock.monotonic())
-          // The file may have changed meanwhile: what was right may be no longer.
+          // The file may have been reloaded during the hash, so check that the stored password is still the same.
           return right && this.#current.rules.users.get(id)?.password?.text === stored.text
         })
         .finally(() => this.#checks.delete(key))
@@ -187,18 +194,21 @@ export class FileAuth implements AuthPlugin, MetricSource {
     )
   }
 
-  /** Half a file may lack the rules, and then allows everything: one that is written in its place is read once it is still. */
-  async #look(): Promise<void> {
+  /**
+   * Reloads changed files. A file that is modified in place is read only once it stops changing, because a half-written
+   * file may lack its ACL and would then allow everything.
+   */
+  async #checkFiles(): Promise<void> {
     const { clock } = this.#options
     const found = await this.#fingerprint()
     if (this.#watch === null || found === this.#lastRead) return
     if (isWrittenInPlace(this.#lastRead, found)) {
       const now = clock.monotonic()
       if (found !== this.#changing.found) this.#changing = { found, sinceMs: now }
-      const leftMs = this.#changing.sinceMs + STILL_MS - now
+      const leftMs = this.#changing.sinceMs + QUIET_MS - now
       if (leftMs > 0) {
-        this.#cancelLook()
-        this.#cancelLook = clock.after(leftMs, () => void this.#look())
+        this.#cancelCheck()
+        this.#cancelCheck = clock.after(leftMs, () => void this.#checkFiles())
         return
       }
     }
@@ -212,14 +222,11 @@ export class FileAuth implements AuthPlugin, MetricSource {
     try {
       this.#adopt(await this.#read())
       const { path } = this.#options
-      this.#options.logger.info(
-        { path, users: this.#current.rules.users.size },
-        'Users and permissions were read again',
-      )
+      this.#options.logger.info({ path, users: this.#current.rules.users.size }, 'Users and ACL reloaded')
     } catch (error) {
       this.#reloadFailures++
       const problem = error instanceof Error ? error.message : String(error)
-      this.#options.logger.error({ problem }, 'Changed users or permissions cannot be used; the old ones stay')
+      this.#options.logger.error({ problem }, 'Cannot reload users and ACL: keeping the previous version')
     }
   }
 
@@ -251,7 +258,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 }
 
-/** One of the files is the same as before, or was not there, and holds something else: a file that is moved there is whole. */
+/**
+ * True if one of the files changed but kept its inode, or is newly created. A file renamed over the old one is always
+ * complete.
+ */
 function isWrittenInPlace(before: string, now: string): boolean {
   const known = before.split(' ')
   const inode = (print: string) => print.split(':')[0]
@@ -265,7 +275,7 @@ async function readText(path: string): Promise<string> {
     return decodeText(await readFile(path))
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException
-    const why = code === 'ENOENT' ? 'there is no such file; "flockmq passwd" makes one' : describeFileError(cause)
+    const why = code === 'ENOENT' ? 'no such file; create it with "flockmq passwd"' : describeFileError(cause)
     throw new BrokerError('CONFIG_INVALID', `Cannot read "${path}": ${why}`, { cause })
   }
 }

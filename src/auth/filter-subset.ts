@@ -1,9 +1,9 @@
 /**
- * How two topic filters relate, judged as sets of the topic names that they match (MQTT 5.0 4.7).
+ * Compares two topic filters as the sets of topic names that they match (MQTT 5.0 4.7).
  *
- * Plain, not shared, valid filters only. A leading wildcard does not match names that begin with `$`
- * [MQTT-4.7.2-1]; `a/#` matches `a` as well [MQTT-4.7.1-1]. The empty name, which nobody can publish to, counts as
- * a name like any other: it makes `/#` touch `+`, which is the safe side.
+ * Both must be valid, non-shared filters. A leading wildcard does not match names that begin with `$` [MQTT-4.7.2-1],
+ * and `a/#` also matches `a` [MQTT-4.7.1-1]. The empty name is treated like any other, although nothing can be
+ * published to it. That makes `/#` overlap `+`, which errs towards denying.
  */
 
 /** True when every name that `inner` matches is matched by `outer` too. */
@@ -14,7 +14,7 @@ export function filterCovers(outer: string, inner: string): boolean {
   for (let at = 0; ; at++) {
     const level = o[at]
     if (level === '#') return true
-    // `inner` ended: what is left of `outer` must match nothing more.
+    // `inner` has no more levels, so `outer` must have none either.
     if (at === i.length) return at === o.length
     if (i[at] === '#') return at === 0 && level === '+' && o[1] === '#'
     if (at === o.length) return false

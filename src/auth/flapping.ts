@@ -1,11 +1,13 @@
 import type { OptionTable, OptionValues } from '../base/option.ts'
 
-/** Off by default: a device at the edge of its radio cell looks the same as one that misbehaves. */
+/**
+ * Flapping detection is off by default, because a device with poor radio coverage looks the same as a misbehaving one.
+ */
 export const FLAPPING_OPTIONS = {
   enabled: {
     type: 'boolean',
     default: false,
-    sentence: 'Shuts out a client for a while that loses its connection again and again, such as two with one id.',
+    sentence: 'Temporarily bans a client id that keeps losing its connection, as when two clients share one id.',
   },
   disconnectsMax: {
     type: 'integer',
@@ -13,7 +15,7 @@ export const FLAPPING_OPTIONS = {
     min: 2,
     max: 10_000,
     unit: 'count',
-    sentence: 'Abrupt ends of connections of one client id within the window that lead to the ban.',
+    sentence: 'Number of abnormal disconnects of one client id within the window that triggers a ban.',
   },
   windowSeconds: {
     type: 'integer',
@@ -21,7 +23,7 @@ export const FLAPPING_OPTIONS = {
     min: 1,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'The time over which they are counted.',
+    sentence: 'Length of the window in which abnormal disconnects are counted.',
   },
   banSeconds: {
     type: 'integer',
@@ -29,7 +31,7 @@ export const FLAPPING_OPTIONS = {
     min: 1,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'How long the client is shut out (MQTT 5 reason 0x8A).',
+    sentence: 'Duration of a ban. Banned MQTT 5 clients are refused with reason code 0x8A.',
   },
   clientsMax: {
     type: 'integer',
@@ -37,29 +39,29 @@ export const FLAPPING_OPTIONS = {
     min: 100,
     max: 10_000_000,
     unit: 'count',
-    sentence: 'Clients that are watched at a time; the one whose last abrupt end is longest ago is forgotten first.',
+    sentence: 'Maximum number of tracked clients. The one whose last abnormal disconnect is oldest is evicted first.',
   },
 } as const satisfies OptionTable
 
 export type FlappingOptions = OptionValues<typeof FLAPPING_OPTIONS>
 
-interface Watched {
+interface DisconnectRecord {
   disconnects: number
   windowEndMs: number
   bannedUntilMs: number
 }
 
 /**
- * Counts the abrupt ends of connections (lost, keep-alive, protocol errors, taken over; not DISCONNECT 0x00) per
- * client, and shuts out who has too many. A pure machine: time is an argument.
+ * Counts abnormal disconnects per client (connection lost, keep-alive timeout, protocol error, takeover; not DISCONNECT
+ * 0x00), and bans clients with too many. A pure state machine: the caller passes the time.
  *
- * A window begins with the first abrupt end and is not moved by later ones, so that a client which loses its
- * connection once in a while is never shut out.
+ * A window starts at the first abnormal disconnect and later ones do not extend it, so a client that loses its
+ * connection only occasionally is never banned.
  */
 export class FlapGuard {
   readonly #options: FlappingOptions
-  /** By tenant and client id; the one with the latest abrupt end last. */
-  readonly #records = new Map<string, Watched>()
+  /** Keyed by tenant and client id, in the order of their last abnormal disconnect. */
+  readonly #records = new Map<string, DisconnectRecord>()
 
   constructor(options: FlappingOptions) {
     this.#options = options
@@ -69,7 +71,7 @@ export class FlapGuard {
     return this.#records.size
   }
 
-  /** An abrupt end; true where it led to a ban just now. */
+  /** Records an abnormal disconnect. Returns true if it triggers a ban. */
   disconnected(tenant: string, clientId: string, nowMs: number): boolean {
     if (!this.#options.enabled) return false
     const key = `${tenant}\0${clientId}`
@@ -81,19 +83,19 @@ export class FlapGuard {
       record.bannedUntilMs = nowMs + this.#options.banSeconds * 1000
       record.disconnects = 0
     }
-    this.#makeRoom()
+    this.#evictIfFull()
     this.#records.set(key, record)
     return banned
   }
 
-  /** Until when the client is shut out, in the same clock; 0 where it is not. */
+  /** Returns the time at which the client's ban ends, or 0 if it is not banned. */
   bannedUntilMs(tenant: string, clientId: string, nowMs: number): number {
     if (this.#records.size === 0) return 0
     const record = this.#records.get(`${tenant}\0${clientId}`)
     return record !== undefined && record.bannedUntilMs > nowMs ? record.bannedUntilMs : 0
   }
 
-  #counted(known: Watched | undefined, nowMs: number): Watched {
+  #counted(known: DisconnectRecord | undefined, nowMs: number): DisconnectRecord {
     const windowEndMs = nowMs + this.#options.windowSeconds * 1000
     if (known === undefined) return { disconnects: 1, windowEndMs, bannedUntilMs: 0 }
     if (nowMs < known.windowEndMs) known.disconnects++
@@ -104,7 +106,7 @@ export class FlapGuard {
     return known
   }
 
-  #makeRoom(): void {
+  #evictIfFull(): void {
     if (this.#records.size < this.#options.clientsMax) return
     const oldest = this.#records.keys().next()
     if (!oldest.done) this.#records.delete(oldest.value)

@@ -1,7 +1,7 @@
 /**
- * True when `text` fits `pattern`, in which `*` stands for any run of characters, also none.
+ * True if `text` matches `pattern`, in which `*` matches zero or more characters.
  *
- * Backtracks to the last star only, so that no text makes it slow: at most pattern x text steps.
+ * It backtracks only to the last star, so it takes at most `pattern.length * text.length` steps for any input.
  */
 export function globMatches(pattern: string, text: string): boolean {
   let p = 0

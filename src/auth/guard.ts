@@ -21,17 +21,17 @@ type Refused = Extract<AuthResult, { result: 'refused' }>
 const UNAVAILABLE: Refused = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
 
 export interface AuthGateOptions extends GuardOptions {
-  /** True for what FlockMQ brings along: its permissions are asked without a guard, since they cannot fail. */
+  /** True for a built-in plugin. Its permission checks cannot throw, so they are called without a guard. */
   trusted: boolean
 }
 
 /**
- * The auth plugin as the front end sees it: it never throws, always answers in time, and in doubt refuses
- * as a temporary failure (0x88; a publish check: null).
+ * Wraps the auth plugin for the MQTT server, so that it never throws and always responds in time. A plugin failure
+ * becomes a temporary refusal: 0x88, or null for a publish check.
  */
 export class AuthGate implements AuthPlugin, MetricSource {
   readonly name: string
-  /** Absent where the plugin has none: 0x8C, bad authentication method. */
+  /** Absent if the plugin does not implement it. Clients then get 0x8C (bad authentication method). */
   readonly authenticateExtended?: (request: ExtendedAuthRequest) => Promise<ExtendedAuthResult>
   readonly #plugin: AuthPlugin
   readonly #guard: PluginGuard
@@ -62,7 +62,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
     return this.#guarded(request, answer)
   }
 
-  /** In doubt no will is lost. */
+  /** Returns true if the plugin throws, so that a plugin failure does not lose a will. */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean {
     const ask = () => this.#plugin.mayPublishWill?.(client, will) !== false
     return this.#guard.askSync('mayPublishWill', client, ask, true)
@@ -92,7 +92,7 @@ export class AuthGate implements AuthPlugin, MetricSource {
     return this.#trusted ? answer : this.#guarded(request, answer)
   }
 
-  /** The same result, with permissions that cannot throw. */
+  /** Returns the result with its permissions wrapped so that they cannot throw. */
   #guarded<Result extends AuthResult | ExtendedAuthResult>(request: AuthRequest, result: Result): Result {
     if (result.result !== 'accepted') return result
     const { identity } = result
@@ -121,7 +121,7 @@ class GuardedPermissions implements Permissions {
     return this.#guard.askSync('atHand', this.#asker, () => this.#permissions.atHand === true, false)
   }
 
-  /** In doubt nobody loses a connection. */
+  /** False if the plugin throws, so that a plugin failure does not disconnect clients. */
   get revoked(): boolean {
     return this.#guard.askSync('revoked', this.#asker, () => this.#permissions.revoked === true, false)
   }
@@ -172,7 +172,10 @@ function isExtendedAuthResult(answer: ExtendedAuthResult): boolean {
   return answer.result === 'continue' || (answer.result === 'accepted' && isIdentity(answer.identity))
 }
 
-/** An error of MQTT 5.0 2.4; a refusal with a code of success would let the client believe it is in. */
+/**
+ * True for an error reason code (MQTT 5.0 2.4). A refusal with a success code would make the client think it is
+ * connected.
+ */
 export function isReasonCode(code: unknown): boolean {
   return Number.isInteger(code) && (code as number) >= 0x80 && (code as number) <= 0xff
 }

@@ -3,11 +3,11 @@ import { BrokerError } from '../base/errors.ts'
 
 export interface HashPoolOptions {
   clock: Clock
-  /** Hashes at a time: each takes a thread of libuv's pool, which file access shares, and the hash's memory. */
+  /** Maximum concurrent hashes. Each needs memory and a thread of libuv's pool, which file I/O also uses. */
   runningMax: number
-  /** Hashes that may wait. */
+  /** Maximum queued hashes. */
   waitingMax: number
-  /** A hash that waited longer is not begun: its client has been answered, or has gone. */
+  /** A hash that was queued for longer is rejected, because its client has timed out or left. */
   waitMsMax: number
 }
 
@@ -18,10 +18,10 @@ interface Job {
 }
 
 /**
- * Bounds the work of password hashes, and shares it among owners (tenants) in turn.
+ * Limits concurrent password hashes, and schedules them round-robin among owners (tenants).
  *
- * When the queue is full, whoever has most waiting loses: a newcomer of that owner, or else that owner's latest. So
- * one tenant's storm of logins costs the others one turn each.
+ * When the queue is full, the newest job of the owner with the longest queue is rejected. A login storm in one tenant
+ * therefore delays another tenant's login by only one turn.
  */
 export class HashPool {
   running = 0
@@ -29,14 +29,14 @@ export class HashPool {
   doneTotal = 0
   refusedTotal = 0
   readonly #options: HashPoolOptions
-  /** By owner, in the order in which they get their turn; no list is empty. */
+  /** Job queues by owner, in round-robin order. No queue is empty. */
   readonly #queues = new Map<string, Job[]>()
 
   constructor(options: HashPoolOptions) {
     this.#options = options
   }
 
-  /** Rejects with OVERLOADED where the bounds do not allow the work. */
+  /** Runs `work` when its turn comes. Rejects with OVERLOADED if the queue is full or the wait was too long. */
   run<Result>(owner: string, work: () => Promise<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
       const finish = (): void => {
@@ -52,7 +52,9 @@ export class HashPool {
         },
         refuse: () => {
           this.refusedTotal++
-          reject(new BrokerError('OVERLOADED', 'Cannot check a password: too many wait already; try again later'))
+          reject(
+            new BrokerError('OVERLOADED', 'Cannot check the password: too many logins are queued; try again later'),
+          )
         },
       })
     })
@@ -63,7 +65,7 @@ export class HashPool {
       job.start()
       return
     }
-    if (this.waiting >= this.#options.waitingMax && !this.#makeRoom(owner)) {
+    if (this.waiting >= this.#options.waitingMax && !this.#evictForOwner(owner)) {
       job.refuse()
       return
     }
@@ -73,8 +75,8 @@ export class HashPool {
     this.waiting++
   }
 
-  /** Takes the latest job of the owner with most waiting; false where that is `owner` itself. */
-  #makeRoom(owner: string): boolean {
+  /** Rejects the newest job of the owner with the longest queue. Returns false if that is `owner` itself. */
+  #evictForOwner(owner: string): boolean {
     let longest = owner
     let length = this.#queues.get(owner)?.length ?? 0
     for (const [other, queue] of this.#queues) {
@@ -98,7 +100,7 @@ export class HashPool {
     }
   }
 
-  /** An owner whose first job was taken goes to the end of the turn. */
+  /** Removes a job from an owner's queue. Taking the first job moves the owner to the end of the round-robin order. */
   #take(owner: string, which: 'first' | 'latest'): Job {
     const queue = this.#queues.get(owner)!
     const job = which === 'first' ? queue.shift()! : queue.pop()!

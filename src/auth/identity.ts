@@ -4,24 +4,24 @@ import type { AuthRequest } from '../plugin/contract.ts'
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */
 export type CertificateField = 'cn' | 'o' | 'ou' | 'none'
 
-/** What a listener takes from a verified client certificate. */
+/** Which fields of a verified client certificate a listener uses as the tenant and the user. */
 export interface CertificateMapping {
   tenantFrom: CertificateField
-  /** With a field, the certificate alone says who the client is: user name and password are not looked at. */
+  /** Unless this is `none`, the certificate alone identifies the client, and the user name and password are ignored. */
   userFrom: CertificateField
 }
 
 export const NO_CERTIFICATE_MAPPING: CertificateMapping = { tenantFrom: 'none', userFrom: 'none' }
 
 /**
- * Who a client claims to be. `proven` is true where a certificate says so, false where a password must.
- * A null user is an anonymous client.
+ * The identity that a client claims. `proven` is true if a certificate proves it, and false if a password must still be
+ * checked. `user` is null for an anonymous client.
  */
 export type Claim = { ok: true; tenant: TenantId; user: string | null; proven: boolean } | { ok: false; reason: string }
 
 const TENANT = /^[\p{L}\p{N}_.:@-]{1,64}$/u
 
-/** Letters, digits and `_ . : @ -`, at most 64: safe in keys, labels, paths and user names. */
+/** A tenant name has up to 64 letters, digits and `_ . : @ -`, which are safe in keys, labels, paths and user names. */
 export function isTenantName(name: string): boolean {
   return TENANT.test(name)
 }
@@ -34,9 +34,9 @@ export function splitUserName(username: string): { tenant: string; user: string 
 }
 
 /**
- * The tenant never comes from two places: where a listener takes it from the certificate, a user name of another
- * tenant is refused; where the certificate gives only the user, the tenant is the default one, whatever the user
- * name says.
+ * Determines the tenant and user that a CONNECT claims. The tenant has exactly one source. If the listener takes it
+ * from the certificate, a user name with a different tenant is refused. If the certificate supplies only the user, the
+ * tenant is the default one, regardless of the user name.
  */
 export function readClaim(request: AuthRequest, mapping: CertificateMapping): Claim {
   const { certificate, username } = request
@@ -52,13 +52,13 @@ export function readClaim(request: AuthRequest, mapping: CertificateMapping): Cl
     return finish(tenant, user, true)
   }
   if (named !== null && username!.includes('/') && named.tenant !== tenant) {
-    return { ok: false, reason: 'the user name names another tenant than the certificate' }
+    return { ok: false, reason: 'the tenant in the user name differs from the one in the certificate' }
   }
   return finish(tenant, named?.user ?? null, false)
 }
 
 function finish(tenant: string, user: string | null, proven: boolean): Claim {
-  if (!isTenantName(tenant)) return { ok: false, reason: `${JSON.stringify(tenant)} is no tenant name` }
+  if (!isTenantName(tenant)) return { ok: false, reason: `${JSON.stringify(tenant)} is not a valid tenant name` }
   return { ok: true, tenant: tenant as TenantId, user, proven }
 }
 
@@ -67,6 +67,6 @@ function readField(
   field: Exclude<CertificateField, 'none'>,
 ): string | null {
   const value = field === 'cn' ? certificate.commonName : certificate.subject[field === 'o' ? 'O' : 'OU']
-  // A subject may hold a field several times; then node gives a list, and none of them can be meant.
+  // Node.js returns an array if the subject repeats a field. That is ambiguous, so it counts as missing.
   return typeof value === 'string' && value !== '' ? value : null
 }

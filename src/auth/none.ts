@@ -3,7 +3,7 @@ import { isLoopback } from '../base/io/loopback.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../plugin/contract.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './identity.ts'
 
-/** Everything, without a check. */
+/** Permissions that allow everything. */
 export const ALL_PERMISSIONS: Permissions = {
   all: true,
   publish: () => true,
@@ -14,8 +14,8 @@ export const ALL_PERMISSIONS: Permissions = {
 const NO_ATTRIBUTES: Readonly<Record<string, string>> = Object.freeze({})
 
 /**
- * `auth: none`, for development: anybody is let in and may do everything in the tenant that the user name names
- * (`acme/alice`, else `default`). Passwords are not looked at.
+ * Implements `auth: none`, for development. Every client is accepted and may do everything in the tenant that its user
+ * name selects (`acme` for `acme/alice`, otherwise `default`). Passwords are ignored.
  */
 export class NoAuth implements AuthPlugin {
   readonly name = 'none'
@@ -44,8 +44,8 @@ export interface ListenerAddress {
 }
 
 /**
- * Refuses a broker that would let anybody in from other machines, unless it was told to. The composition root calls
- * it before a listener opens.
+ * Throws if `auth: none` would accept clients from other machines, unless the configuration allows that. The node calls
+ * it before it opens any listener.
  */
 export function checkAnonymousBeyondLoopback(listeners: readonly ListenerAddress[], allowed: boolean): void {
   if (allowed) return
@@ -54,7 +54,7 @@ export function checkAnonymousBeyondLoopback(listeners: readonly ListenerAddress
   const names = open.map(({ name, host }) => `"${name}" on ${host}`).join(', ')
   throw new BrokerError(
     'CONFIG_INVALID',
-    `Cannot open listener ${names} with auth "none": anybody could do everything. ` +
+    `Cannot open listener ${names} with auth "none": anyone on the network would have full access. ` +
       'Use auth "file", listen on 127.0.0.1, or set plugins.authNone.beyondLoopback: true',
   )
 }

@@ -22,12 +22,12 @@ const SALT_BYTES = 16
 /** mosquitto 2.0 rejects a password file with any other salt length. */
 const MOSQUITTO_SALT_BYTES = 12
 const HASH_BYTES = 32
-/** A file may not make one login take more memory than this. */
+/** Limits the memory that a stored hash can make one login use. */
 const SCRYPT_BYTES_MAX = 256 * 1024 * 1024
 const PBKDF2_ITERATIONS = 210_000
 const PBKDF2_ITERATIONS_MAX = 10_000_000
 
-/** Reads a stored password; null where it is in no known form or asks for more than is reasonable. */
+/** Parses a stored password hash. Returns null if its format is unknown or its cost is too high. */
 export function parseStoredPassword(text: string): StoredPassword | null {
   const parts = text.split('$')
   if (parts[0] !== '') return null
@@ -59,11 +59,11 @@ function decode(salt: string, hash: string): { salt: Buffer; hash: Buffer } | nu
   const base64 = /^[A-Za-z0-9+/]+={0,2}$/
   if (!base64.test(salt) || !base64.test(hash)) return null
   const decoded = { salt: Buffer.from(salt, 'base64'), hash: Buffer.from(hash, 'base64') }
-  // A short hash would be met by chance.
+  // A short hash could match a wrong password by chance.
   return decoded.hash.length >= 16 && decoded.hash.length <= 128 ? decoded : null
 }
 
-/** 128 x r x N. Source: RFC 7914, section 2. */
+/** Returns the memory that scrypt needs: 128 x r x N (RFC 7914, section 2). */
 function scryptBytes(log2Cost: number, blockSize: number): number {
   return 128 * blockSize * 2 ** log2Cost
 }
@@ -89,7 +89,7 @@ async function derive(stored: StoredPassword, password: Uint8Array): Promise<Buf
   }
 }
 
-/** A new hash with a random salt, in the PHC form that {@link parseStoredPassword} reads. */
+/** Hashes a password with a random salt, in the PHC format that {@link parseStoredPassword} reads. */
 export async function hashPassword(password: string | Uint8Array, cost = SCRYPT): Promise<string> {
   const salt = randomBytes(SALT_BYTES)
   const { log2Cost, blockSize, parallel } = cost
@@ -102,7 +102,7 @@ export async function hashPassword(password: string | Uint8Array, cost = SCRYPT)
   return `$scrypt$ln=${log2Cost},r=${blockSize},p=${parallel}$${unpadded(salt)}$${unpadded(hash)}`
 }
 
-/** A new hash that mosquitto reads too. */
+/** Hashes a password in a format that mosquitto can also read. */
 export async function hashPasswordForMosquitto(password: string, iterations = PBKDF2_ITERATIONS): Promise<string> {
   const salt = randomBytes(MOSQUITTO_SALT_BYTES)
   const hash = await pbkdf2Async(password, salt, iterations, 64, 'sha512')
@@ -110,8 +110,8 @@ export async function hashPasswordForMosquitto(password: string, iterations = PB
 }
 
 /**
- * A password that nobody has, as costly to check as the costliest of `all`. It is checked in place of an unknown
- * user's, and after a cheaper one, so that the time of an answer does not tell which users there are.
+ * Returns a random hash that is as expensive to check as the most expensive of `all`. It is checked for unknown users,
+ * and in addition to any cheaper hash, so that response times do not reveal which users exist.
  */
 export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
   let costliest: StoredPassword | null = null
@@ -127,7 +127,10 @@ export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
   return { ...like, text: '', salt: randomBytes(like.salt.length), hash: randomBytes(like.hash.length) }
 }
 
-/** A rough cost of a check, to compare kinds: scrypt took 0.4 us a unit of N x r x p here, PBKDF2 0.5 us a round. */
+/**
+ * Estimates the cost of a check, to compare algorithms: 0.4 us per unit of N x r x p for scrypt, 0.5 us per PBKDF2
+ * round.
+ */
 export function costMicroseconds(stored: StoredPassword): number {
   switch (stored.kind) {
     case 'scrypt':

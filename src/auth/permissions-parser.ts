@@ -6,22 +6,23 @@ import { ALL_PERMISSIONS } from './none.ts'
 const ACTIONS = ['publish', 'subscribe', 'both'] as const
 type Action = (typeof ACTIONS)[number]
 
-/** Topic patterns in one grant. Each is looked at for every publish to a new topic. */
+/** Maximum number of topic patterns in one grant. Every publish to a new topic is checked against all of them. */
 const PATTERNS_MAX = 1_000
 
 /**
- * The permissions that somebody else's answer grants one client: a claim of a token, a webhook. They are data in the
- * words of the file of users, see `acl.ts`; what no rule allows is denied:
+ * Parses the permissions that a JWT claim or a webhook response grants to one client. They use the vocabulary of the
+ * ACL file (see `acl.ts`), and anything that no rule allows is denied. There are three forms:
  *
- * - `{ "publish": "sensors/%c/#", "subscribe": ["commands/%c", "news/#"] }`, also `both`: these are allowed
- * - `[{ "deny": "both", "topics": "a/secret/#" }, { "allow": "both", "topics": ["a/#"] }]`: the first that fits decides
- * - `"all"`: everything in the own tenant
+ * - `{ "publish": "sensors/%c/#", "subscribe": ["commands/%c", "news/#"] }`, also with `both`: allows these patterns
+ * - `[{ "deny": "both", "topics": "a/secret/#" }, { "allow": "both", "topics": ["a/#"] }]`: the first matching rule
+ *   wins
+ * - `"all"`: allows everything within the client's tenant
  *
- * Returns a string where they are none of these: what is wrong, to stand after "permissions ...".
+ * For invalid input, returns an error text that completes the sentence "permissions ...".
  */
 export function readGrant(given: unknown, subject: AclSubject): Permissions | string {
   if (given === 'all') return ALL_PERMISSIONS
-  if (typeof given !== 'object' || given === null) return 'are neither rules nor "all"'
+  if (typeof given !== 'object' || given === null) return 'must be a set of rules or "all"'
   const entries: readonly unknown[] = Array.isArray(given)
     ? given
     : Object.entries(given).map(([action, topics]) => ({ allow: action, topics }))
@@ -31,7 +32,7 @@ export function readGrant(given: unknown, subject: AclSubject): Permissions | st
     const rule = readRule(entry)
     if (typeof rule === 'string') return rule
     patterns += rule.topics.length
-    if (patterns > PATTERNS_MAX) return `hold more than ${PATTERNS_MAX} topic patterns`
+    if (patterns > PATTERNS_MAX) return `contain more than ${PATTERNS_MAX} topic patterns`
     rules.push(rule)
   }
   return permissionsOf({ byDefault: 'deny', rules }, subject)
@@ -49,20 +50,20 @@ function permissionsOf(acl: Acl, subject: AclSubject): Permissions {
 }
 
 function readRule(entry: unknown): AclRule | string {
-  if (typeof entry !== 'object' || entry === null) return 'hold a rule that is no object'
+  if (typeof entry !== 'object' || entry === null) return 'contain a rule that is not an object'
   const { allow, deny, topics, ...others } = entry as Readonly<Record<string, unknown>>
   const unknown = Object.keys(others)[0]
-  if (unknown !== undefined) return `hold the unknown key ${JSON.stringify(unknown)}`
+  if (unknown !== undefined) return `contain the unknown key ${JSON.stringify(unknown)}`
   const action = allow ?? deny
   if ((allow === undefined) === (deny === undefined) || !isAction(action)) {
-    return 'hold a rule without "allow" or "deny" and one of publish, subscribe, both'
+    return 'contain a rule that does not set either "allow" or "deny" to publish, subscribe or both'
   }
   const texts: readonly unknown[] = Array.isArray(topics) ? topics : [topics]
   const templates: TopicTemplate[] = []
   for (const text of texts) {
-    if (typeof text !== 'string') return 'hold a topic pattern that is no text'
+    if (typeof text !== 'string') return 'contain a topic pattern that is not a string'
     const template = TopicTemplate.parse(text)
-    if (typeof template === 'string') return `hold ${JSON.stringify(text)}, which ${template}`
+    if (typeof template === 'string') return `contain ${JSON.stringify(text)}, which ${template}`
     templates.push(template)
   }
   return {

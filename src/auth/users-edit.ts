@@ -11,19 +11,19 @@ import { splitUserName } from './identity.ts'
 import { hashPassword, hashPasswordForMosquitto } from './password.ts'
 import { isLineFormat, NO_NUMBERS, nameOf, parseUsersFile, userKey } from './users-file.ts'
 
-/** A user of a file, by name. An absent tenant is the default one. */
+/** Identifies a user in the users file. `tenant` defaults to the default tenant. */
 export interface UserName {
   tenant?: string
   user: string
 }
 
-/** How often an edit is tried again when somebody else changed the file meanwhile. */
+/** Maximum attempts at an edit when another process changes the file concurrently. */
 const TRIES_MAX = 5
-const NEW_FILE = '# Users of FlockMQ: change passwords with "flockmq passwd".\nusers: []\n'
+const NEW_FILE = '# FlockMQ users. Change passwords with "flockmq passwd".\nusers: []\n'
 
 /**
- * Sets a user's password, and adds the user where there is none; makes the file where there is none. Comments, order,
- * rules and the form of the file stay. Throws CONFIG_INVALID where the result, or the file before, is no valid file.
+ * Sets a user's password, creating the user and the file if needed. Preserves the file's format, comments, order and
+ * rules. Throws CONFIG_INVALID if the file is invalid before or after the edit.
  */
 export async function setPassword(file: string, user: UserName & { password: string }): Promise<'added' | 'changed'> {
   const tenant = user.tenant ?? DEFAULT_TENANT
@@ -36,7 +36,7 @@ export async function setPassword(file: string, user: UserName & { password: str
   return existed ? 'changed' : 'added'
 }
 
-/** Removes a user; false where there is none. */
+/** Deletes a user. Returns false if there is no such user. */
 export async function deleteUser(file: string, user: UserName): Promise<boolean> {
   const tenant = user.tenant ?? DEFAULT_TENANT
   let existed = false
@@ -51,7 +51,7 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
   return existed
 }
 
-/** The users of a file, as they stand there. */
+/** Lists the users in file order. */
 export async function listUsers(file: string): Promise<{ tenant: string; user: string; superuser: boolean }[]> {
   const { users } = parseUsersFile(decodeText(await readFile(file)), file)
   return [...users.values()].map(({ tenant, name, superuser }) => ({ tenant, user: name, superuser }))
@@ -62,12 +62,12 @@ function setInYaml(text: string, tenant: string, name: string, hash: string): st
   const users = usersOf(document)
   const entry = users.items.find((item) => isUser(item, tenant, name)) as YAMLMap | undefined
   const old = entry?.get('password', true)
-  // The rest of the file is not touched: writing it anew would keep its comments, but not its spaces.
+  // Replace only the hash. Serializing the document would keep its comments but not its white space.
   if (isScalar(old) && old.range) return `${text.slice(0, old.range[0])}"${hash}"${text.slice(old.range[1])}`
   if (entry) entry.set('password', hash)
   else
     users.add(document.createNode(isPlain(tenant, name) ? { name, password: hash } : { name, tenant, password: hash }))
-  // "users: []" is written in one line; with users in it that would be one very long line.
+  // "users: []" is in flow style, which would put all users on one long line.
   if (users.items.length > 0) users.flow = false
   return document.toString({ lineWidth: 0 })
 }
@@ -82,7 +82,7 @@ function deleteInYaml(text: string, tenant: string, name: string): string {
 function usersOf(document: Document): YAMLSeq {
   const users = document.get('users')
   if (isSeq(users)) return users
-  throw new BrokerError('CONFIG_INVALID', 'Cannot change the users: "users:" is no list')
+  throw new BrokerError('CONFIG_INVALID', 'Cannot change the users: "users:" is not a list')
 }
 
 function isUser(item: unknown, tenant: string, name: string): boolean {
@@ -92,7 +92,7 @@ function isUser(item: unknown, tenant: string, name: string): boolean {
   return found.user === name && found.tenant === tenant
 }
 
-/** Whether the name alone says who it is. */
+/** True if the user can be written without a tenant. */
 function isPlain(tenant: string, name: string): boolean {
   return tenant === DEFAULT_TENANT && !name.includes('/')
 }
@@ -113,11 +113,11 @@ function setInLines(text: string, tenant: string, name: string, hash: string | n
   return `${lines.join('\n')}\n`
 }
 
-/** Edits of one process to one file wait for each other. */
+/** Serializes this process's edits to each file. */
 const editing = new Map<string, Promise<void>>()
 
 async function edit(file: string, change: (text: string) => string | Promise<string>): Promise<void> {
-  // A link stays a link.
+  // Edit the target of a symbolic link, so that the link is preserved.
   const target = await realpath(file).catch(() => file)
   const before = editing.get(target)
   const mine = (before ?? Promise.resolve()).catch(() => {}).then(() => editAlone(target, file, change))
@@ -139,23 +139,23 @@ async function editAlone(
     const text = before === 'missing' ? NEW_FILE : decodeText(await readFile(target))
     const changed = await change(text)
     if (changed === text) return
-    // What the broker could not read is never put in place of what it can.
+    // Validate the result, so that a good file is never replaced by one that the broker cannot read.
     parseUsersFile(changed, shown)
     if (await replace(target, changed, before)) return
   }
-  throw new BrokerError('CONFLICT', `Cannot change "${shown}": somebody else changes it all the time`)
+  throw new BrokerError('CONFLICT', `Cannot change "${shown}": another process keeps modifying it`)
 }
 
 /**
- * Puts a synced new file in the old one's place, so that a reader and a crash find one or the other, whole. False
- * where the old one is not the one that was read.
+ * Replaces the file atomically, by syncing a temporary file and renaming it. Returns false if the file has changed
+ * since it was read.
  */
 async function replace(target: string, text: string, before: string): Promise<boolean> {
   const folder = dirname(target)
-  const draft = join(folder, `.users-${randomBytes(6).toString('hex')}.tmp`)
+  const temporary = join(folder, `.users-${randomBytes(6).toString('hex')}.tmp`)
   try {
     const old = before === 'missing' ? null : await stat(target)
-    const handle = await open(draft, 'wx', 0o600)
+    const handle = await open(temporary, 'wx', 0o600)
     try {
       await handle.writeFile(text)
       await handle.sync()
@@ -163,15 +163,15 @@ async function replace(target: string, text: string, before: string): Promise<bo
       await handle.close()
     }
     if (old) {
-      await chmod(draft, old.mode & 0o7777)
-      // Only root may give files away; for all others the owner is the same anyway, or cannot be kept.
-      await chown(draft, old.uid, old.gid).catch(() => {})
+      await chmod(temporary, old.mode & 0o7777)
+      // Only root can change a file's owner. For other users, the owner is already the same or cannot be kept.
+      await chown(temporary, old.uid, old.gid).catch(() => {})
     }
     if ((await fingerprint(target)) !== before) return false
-    await rename(draft, target)
+    await rename(temporary, target)
     syncDirectory(folder)
     return true
   } finally {
-    await rm(draft, { force: true })
+    await rm(temporary, { force: true })
   }
 }

@@ -7,50 +7,53 @@ import { TopicTemplate } from './acl-template.ts'
 import { isTenantName, splitUserName } from './identity.ts'
 import { parseStoredPassword, type StoredPassword } from './password.ts'
 
-/** What a file of users says, checked. */
+/** The validated content of a users file. */
 export interface UsersFile {
   /** By {@link userKey}. */
   users: Map<string, FileUser>
-  /** Whether clients without a user name are let in, as user '' of the default tenant. */
+  /** Whether clients without a user name are accepted, as user '' of the default tenant. */
   anonymous: boolean
-  /** Null = who is let in may do everything in its own tenant. */
+  /** Null if there is no ACL. Every accepted client may then do everything within its tenant. */
   acl: Acl | null
 }
 
 export interface FileUser {
   tenant: string
   name: string
-  /** Null = only a certificate can prove this user. */
+  /** Null if the user can authenticate only by certificate. */
   password: StoredPassword | null
-  /** May do everything in its own tenant, whatever the rules say. */
+  /** A superuser bypasses the ACL within its tenant. */
   superuser: boolean
 }
 
-/** No tenant name holds U+0000. */
+/** Returns a unique key for a user. The separator is U+0000, which no tenant name contains. */
 export function userKey(tenant: string, name: string): string {
   return `${tenant}\0${name}`
 }
 
-/** How YAML is read here: nothing in it is a number, and a user or client 007 is not 7. */
+/** YAML options that disable number parsing, so that a user or client named 007 does not become 7. */
 export const NO_NUMBERS = {
   customTags: (tags: Tags): Tags => tags.filter((tag) => typeof tag === 'string' || !/:(int|float)$/.test(tag.tag)),
 }
 
-/** Who an entry of a YAML file is: without a tenant of its own, `acme/alice` is whoever logs in so. */
+/**
+ * Returns the tenant and user of a YAML entry. Without a `tenant` field, the name is split like a login name
+ * (`acme/alice`).
+ */
 export function nameOf(name: string, tenant: string | null): { tenant: string; user: string } {
   return tenant === null ? splitUserName(name) : { tenant, user: name }
 }
 
 /**
- * Reads a file of users: YAML (see `conf/users.example.yml`), or the `user:hash` lines of mosquitto_passwd.
- * Throws CONFIG_INVALID with the file, the line and what is expected: a file is taken whole or not at all.
+ * Parses a users file: YAML (see `conf/users.example.yml`), or the `user:hash` lines of mosquitto_passwd. Any error
+ * rejects the whole file, by throwing CONFIG_INVALID with the file, the line and what was expected.
  */
 export function parseUsersFile(text: string, file: string): UsersFile {
   if (isLineFormat(text, file)) return parseLines(text, file)
   rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
   const { users, anonymous, acl } = reader.fields([], ['users', 'anonymous', 'acl'])
-  if (users === undefined) throw reader.error([], 'misses "users:", a list, which may be empty ([])')
+  if (users === undefined) throw reader.error([], 'missing "users:", which must be a list and may be empty ([])')
   return {
     users: readUsers(reader),
     anonymous: anonymous === undefined ? false : reader.flag(['anonymous'], ['deny', 'allow']),
@@ -58,11 +61,11 @@ export function parseUsersFile(text: string, file: string): UsersFile {
   }
 }
 
-/** Reads a file that holds only the section `acl:`. */
+/** Parses a file that contains only the `acl:` section. */
 export function parseAclFile(text: string, file: string): Acl {
   rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
-  if (reader.fields([], ['acl']).acl === undefined) throw reader.error([], 'misses "acl:"')
+  if (reader.fields([], ['acl']).acl === undefined) throw reader.error([], 'missing "acl:"')
   return readAcl(reader)
 }
 
@@ -121,15 +124,15 @@ function addUser(
 ): void {
   const { tenant, name, hash, superuser } = user
   if (!isTenantName(tenant)) {
-    throw fail(`${quote(tenant)} is no tenant name: expected up to 64 letters, digits and _ . : @ -`)
+    throw fail(`${quote(tenant)} is not a valid tenant name: expected up to 64 letters, digits and _ . : @ -`)
   }
-  if (name === '' || /\p{Cc}/u.test(name)) throw fail(`${quote(name)} is no user name`)
+  if (name === '' || /\p{Cc}/u.test(name)) throw fail(`${quote(name)} is not a valid user name`)
   const key = userKey(tenant, name)
-  if (users.has(key)) throw fail(`user ${quote(name)} of tenant ${quote(tenant)} is there twice`)
+  if (users.has(key)) throw fail(`duplicate user ${quote(name)} in tenant ${quote(tenant)}`)
   const password = hash === null ? null : parseStoredPassword(hash)
   if (hash !== null && password === null) {
-    // The text is not shown: it may be a password that was written in the clear.
-    throw fail(`the password of user ${quote(name)} is no hash that can be read; make one with "flockmq passwd"`)
+    // The value is left out of the error, because it may be a plaintext password.
+    throw fail(`the password of user ${quote(name)} is not a supported hash; create one with "flockmq passwd"`)
   }
   users.set(key, { tenant, name, password, superuser })
 }
@@ -184,14 +187,14 @@ class Reader {
     this.#lineAt = lineAt
     if (problems[0]) throw invalid(file, problems[0].line, problems[0].message)
     try {
-      // Aliases may multiply what a small file holds: none of it is needed here.
+      // Limit alias expansion, which could blow a small file up to a huge size.
       this.#root = this.#document.toJS({ maxAliasCount: 100 })
     } catch (cause) {
       throw invalid(file, 1, cause instanceof Error ? cause.message : String(cause))
     }
   }
 
-  /** The fields of the mapping at `path`; one that is not in `names` is an error. */
+  /** Returns the fields of the mapping at `path`. Throws on a field that is not in `names`. */
   fields<Name extends string>(path: Path, names: readonly Name[]): { readonly [Key in Name]?: unknown } {
     const value = this.#at(path)
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
@@ -212,7 +215,7 @@ class Reader {
     return value
   }
 
-  /** A text, also where it is of digits. */
+  /** Returns the string at `path`. Digits count as a string. */
   text(path: Path): string {
     const value = this.#at(path)
     if (typeof value === 'string' && /\$\{\w+\}/.test(value)) {
@@ -221,10 +224,10 @@ class Reader {
     }
     if (typeof value === 'string') return value
     if (value === null) throw this.error(path, `the value of "${path.join('.')}" is empty`)
-    throw this.error(path, `expected a text at "${path.join('.')}"; quote what YAML takes for something else`)
+    throw this.error(path, `expected a string at "${path.join('.')}"; put the value in quotes`)
   }
 
-  /** One text or a list of texts. */
+  /** Returns a list of strings. A single string counts as a list of one. */
   texts(path: Path): string[] {
     const value = this.#at(path)
     if (!Array.isArray(value)) return [this.text(path)]
@@ -259,7 +262,7 @@ class Reader {
     return value
   }
 
-  /** The line of the node at `path`, or of the nearest one around it. */
+  /** Returns the line number of the YAML node at `path`, or of its nearest ancestor. */
   #lineOf(path: Path): number {
     for (let length = path.length; length > 0; length--) {
       const parent = this.#document.getIn(path.slice(0, length - 1), true)

@@ -1,47 +1,50 @@
 import { BrokerError } from '../base/errors.ts'
 
 /**
- * Everything that the broker tells about clients and messages, in one catalogue.
+ * The catalogue of all events that the broker emits through {@link EventBus}. docs/events.md is generated from it.
  *
- * A type names what happened, `reason` why. `level` says how much an operator wants to know of it: the log shows
- * `warn` and, as far as `log.level` lets it, the others. {@link EventBus} carries them.
+ * An event's type says what happened, and `detail.reason` why. `level` is the log level at which it is written, and
+ * `sentence` is its description and log message.
  */
 export type EventLevel = 'debug' | 'info' | 'warn'
 
 interface EventSpec {
   readonly level: EventLevel
   readonly sentence: string
-  /** Each event of the type has one of them as `detail.reason`; none = the type says it all. */
+  /** The possible values of `detail.reason`. Absent if events of this type have no reason. */
   readonly reasons?: readonly string[]
-  /** Each message causes some: hot paths ask `EventBus.messages` before anything else. */
+  /** Emitted for every message. Hot paths check `EventBus.messages` before they build such an event. */
   readonly perMessage?: true
-  /** What else `detail` may hold. */
+  /** The other fields that `detail` may have. */
   readonly detail?: { readonly [field: string]: 'string' | 'number' | 'boolean' }
 }
 
-/** Why a message did not reach somebody it was meant for. Counted by tenant, always. */
+/**
+ * The reasons for dropping a message. Drops are always counted, by tenant and reason. The comments are copied to
+ * docs/events.md.
+ */
 export const DROP_REASONS = [
-  'slow-consumer', // QoS 0, and the connection's unsent bytes are at their bound
-  'offline', // QoS 0, and the session has no connection and does not queue QoS 0
-  'queue-full', // a session's queue is at its bound of messages or bytes
-  'too-large', // larger than the subscriber's maximum packet size [MQTT-3.1.2-25]
-  'expired', // the message expiry interval passed while it waited
-  'session-ended', // it waited for a session that expired or was cleaned
-  'not-authorized', // the publisher may not publish there, or the subscriber may not receive it
-  'unroutable', // no replica could match it in time
-  'unavailable', // a range had no quorum in time
-  'slow-node', // what waits for the subscriber's node is at its bound
-  'link-lost', // a link between nodes was given up
-  'quota', // a quota of the tenant is used up
-  'overload', // the node sheds load
+  'slow-consumer', // QoS 0 only: the subscriber's send buffer is full
+  'offline', // QoS 0 only: the session is offline and queueQos0 is off
+  'queue-full', // The session's queue has reached its message or byte limit
+  'too-large', // The message exceeds the subscriber's Maximum Packet Size [MQTT-3.1.2-25]
+  'expired', // The Message Expiry Interval passed before delivery
+  'session-ended', // The message was queued for a session that expired or was discarded
+  'not-authorized', // The publisher may not publish to the topic, or the subscriber may not receive it
+  'unroutable', // No replica could match the topic against the subscriptions in time
+  'unavailable', // A range had no quorum in time, or a sub-broker failed
+  'slow-node', // The send queue to the subscriber's node is full
+  'link-lost', // The connection between two nodes was lost
+  'quota', // A quota of the tenant is exhausted
+  'overload', // The node or a sub-broker is overloaded and sheds load
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]
 
 const TOPIC_AND_QOS = { topic: 'string', qos: 'number' } as const
 const FILTER = { filter: 'string', qos: 'number' } as const
-/** The same for all that is told of one message to one client, while it is under way. */
+/** The packet identifier links all events about one in-flight message to one client. */
 const PACKET_ID = { packetId: 'number' } as const
-/** `receiver`: node, inbox, group or plugin. */
+/** `receiver` is the kind of the route's target: node, inbox, group or plugin. */
 const ROUTE = { filter: 'string', receiver: 'string' } as const
 const CONNECTION = { address: 'string', listener: 'string', protocol: 'number', user: 'string' } as const
 /** `initiator` is `client` (it sent DISCONNECT), `network` (the transport was lost) or `broker`. */
@@ -51,12 +54,12 @@ export const EVENTS = {
   // Connections
   'client.connected': {
     level: 'debug',
-    sentence: 'A CONNECT was accepted.',
+    sentence: 'Client connected',
     detail: { ...CONNECTION, cleanStart: 'boolean', sessionPresent: 'boolean', keepAliveSeconds: 'number' },
   },
   'client.refused': {
     level: 'info',
-    sentence: 'A connection ended before its CONNECT was accepted.',
+    sentence: 'Connection ended before its CONNECT was accepted',
     reasons: [
       ...['bad-credentials', 'not-authorized', 'banned', 'auth-aborted', 'auth-method', 'client-id'],
       ...['malformed', 'protocol-error', 'protocol-version', 'packet-too-large', 'will-invalid', 'unsupported'],
@@ -67,7 +70,7 @@ export const EVENTS = {
   },
   'client.disconnected': {
     level: 'debug',
-    sentence: 'An accepted connection ended.',
+    sentence: 'Client disconnected',
     reasons: [
       ...['by-client', 'connection-lost', 'keep-alive', 'taken-over', 'kicked', 'redirected', 'stopping'],
       ...['malformed', 'protocol-error', 'packet-too-large', 'receive-maximum', 'topic-alias'],
@@ -77,119 +80,119 @@ export const EVENTS = {
     ],
     detail: { ...CONNECTION, ...CLOSE, connectedMs: 'number' },
   },
-  'client.authenticated-again': { level: 'debug', sentence: 'A re-authentication succeeded.', detail: CONNECTION },
-  'client.pinged': { level: 'debug', sentence: 'A PINGREQ arrived.' },
+  'client.authenticated-again': { level: 'debug', sentence: 'Client re-authenticated', detail: CONNECTION },
+  'client.pinged': { level: 'debug', sentence: 'PINGREQ received' },
   'client.slow': {
     level: 'warn',
-    sentence: "A connection's unsent bytes reached their bound.",
+    sentence: 'Slow consumer: send buffer is full',
     detail: { unsentBytes: 'number' },
   },
   'client.banned': {
     level: 'warn',
-    sentence: 'A client was shut out for a while.',
+    sentence: 'Client temporarily banned',
     reasons: ['flapping'],
     detail: { banSeconds: 'number', disconnects: 'number' },
   },
 
   // Sessions
-  'session.started': { level: 'debug', sentence: 'A session began.', detail: { expirySeconds: 'number' } },
+  'session.started': { level: 'debug', sentence: 'Session started', detail: { expirySeconds: 'number' } },
   'session.resumed': {
     level: 'debug',
-    sentence: 'A client came back to its session.',
+    sentence: 'Session resumed',
     detail: { expirySeconds: 'number' },
   },
   'session.stopped': {
     level: 'debug',
-    sentence: 'A session ended with all it held.',
+    sentence: 'Session ended and its state was deleted',
     reasons: ['disconnected', 'expired', 'clean-start', 'removed'],
   },
 
-  // Messages in
+  // Inbound messages
   'publish.acknowledged': {
     level: 'debug',
-    sentence: 'A QoS 1 or 2 message was accepted and its publisher told so (PUBACK, PUBREC).',
+    sentence: 'QoS 1 or 2 publish acknowledged (PUBACK or PUBREC)',
     perMessage: true,
     detail: { ...TOPIC_AND_QOS, bytes: 'number', receivers: 'number' },
   },
   'publish.acknowledgement-lost': {
     level: 'debug',
-    sentence: 'A message was accepted, but its publisher was gone before it could be told.',
+    sentence: 'Publish accepted, but the client disconnected before the acknowledgement',
     perMessage: true,
     detail: { ...TOPIC_AND_QOS, bytes: 'number', receivers: 'number' },
   },
   'publish.routed': {
     level: 'debug',
-    sentence: 'A message was matched and handed to its receivers.',
+    sentence: 'Message routed to its subscribers',
     perMessage: true,
     detail: { ...TOPIC_AND_QOS, bytes: 'number', receivers: 'number' },
   },
-  'publish.denied': { level: 'info', sentence: 'A publisher lacks the permission.', detail: TOPIC_AND_QOS },
+  'publish.denied': { level: 'info', sentence: 'Publish not authorized', detail: TOPIC_AND_QOS },
   'publish.failed': {
     level: 'warn',
-    sentence: 'A message was not accepted.',
+    sentence: 'Publish failed',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },
-  'will.published': { level: 'debug', sentence: 'A will was sent.', detail: TOPIC_AND_QOS },
+  'will.published': { level: 'debug', sentence: 'Will published', detail: TOPIC_AND_QOS },
   'will.failed': {
     level: 'warn',
-    sentence: 'A will could not be sent; it is tried again, unless a quota forbids it.',
+    sentence: 'Cannot publish will: retrying unless a quota is exceeded',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },
 
-  // Messages out
+  // Outbound messages
   'deliver.sent': {
     level: 'debug',
-    sentence: 'A message was written to a subscriber.',
+    sentence: 'Message sent to a subscriber',
     perMessage: true,
     detail: { ...TOPIC_AND_QOS, ...PACKET_ID, bytes: 'number', retained: 'boolean', again: 'boolean' },
   },
   'deliver.received': {
     level: 'debug',
-    sentence: 'A subscriber took over a QoS 2 message (PUBREC).',
+    sentence: 'Subscriber received a QoS 2 message (PUBREC)',
     perMessage: true,
     detail: PACKET_ID,
   },
   'deliver.acknowledged': {
     level: 'debug',
-    sentence: 'A subscriber acknowledged a QoS 1 message (PUBACK) or completed a QoS 2 one (PUBCOMP).',
+    sentence: 'Subscriber acknowledged a message (PUBACK or PUBCOMP)',
     perMessage: true,
     detail: PACKET_ID,
   },
   'deliver.refused': {
     level: 'info',
-    sentence: 'A subscriber answered a message with an error code.',
+    sentence: 'Subscriber rejected a message with an error reason code',
     detail: PACKET_ID,
   },
   'deliver.failed': {
     level: 'warn',
-    sentence: 'Handing a message to sessions or to a sub-broker failed.',
+    sentence: 'Delivery to sessions or to a sub-broker failed',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string', count: 'number' },
   },
   'message.dropped': {
-    level: 'debug', // the log gives sums instead: see DropCounters
-    sentence: 'A message was given up for somebody; the client is the one that does not get it, or its publisher.',
+    level: 'debug', // The log shows totals instead: see DropCounters
+    sentence: 'Message dropped',
     reasons: DROP_REASONS,
     detail: { ...TOPIC_AND_QOS, count: 'number' },
   },
 
   // Subscriptions
-  'subscribe.acknowledged': { level: 'debug', sentence: 'A subscription was made.', detail: FILTER },
-  'subscribe.denied': { level: 'info', sentence: 'A subscriber lacks the permission.', detail: FILTER },
+  'subscribe.acknowledged': { level: 'debug', sentence: 'Subscription added', detail: FILTER },
+  'subscribe.denied': { level: 'info', sentence: 'Subscription not authorized', detail: FILTER },
   'subscribe.failed': {
     level: 'warn',
-    sentence: 'A subscription could not be made.',
+    sentence: 'Subscription failed',
     reasons: ['filter-invalid', 'unsupported', 'quota', 'unavailable', 'internal'],
     detail: FILTER,
   },
-  'unsubscribe.acknowledged': { level: 'debug', sentence: 'A subscription was ended.', detail: { filter: 'string' } },
-  'route.added': { level: 'debug', sentence: 'A filter leads to one more session, group or node.', detail: ROUTE },
-  'route.removed': { level: 'debug', sentence: 'A filter leads there no more.', detail: ROUTE },
+  'unsubscribe.acknowledged': { level: 'debug', sentence: 'Subscription removed', detail: { filter: 'string' } },
+  'route.added': { level: 'debug', sentence: 'Route added from a filter to its receiver', detail: ROUTE },
+  'route.removed': { level: 'debug', sentence: 'Route removed', detail: ROUTE },
   'route.failed': {
     level: 'warn',
-    sentence: 'A route could not be added or removed.',
+    sentence: 'Cannot add or remove a route',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...ROUTE, message: 'string' },
   },
@@ -197,22 +200,22 @@ export const EVENTS = {
   // Retained messages
   'retain.stored': {
     level: 'debug',
-    sentence: 'A retained message was set.',
+    sentence: 'Retained message stored',
     detail: { topic: 'string', bytes: 'number' },
   },
   'retain.cleared': {
     level: 'debug',
-    sentence: 'A retained message was removed, or a number of them by their age.',
+    sentence: 'Retained messages deleted or expired',
     detail: { topic: 'string', count: 'number' },
   },
   'retain.matched': {
     level: 'debug',
-    sentence: 'The retained messages of a new subscription were read.',
+    sentence: 'Retained messages read for a new subscription',
     detail: { filter: 'string', count: 'number' },
   },
   'retain.failed': {
     level: 'warn',
-    sentence: 'Retained messages could not be set, removed or read.',
+    sentence: 'Cannot store, delete or read retained messages',
     reasons: ['store', 'match', 'quota'],
     detail: { topic: 'string', message: 'string' },
   },
@@ -220,13 +223,13 @@ export const EVENTS = {
   // The broker itself
   'tenant.quota': {
     level: 'warn',
-    sentence: 'A tenant used up a quota.',
+    sentence: 'Tenant quota exceeded',
     detail: { resource: 'string', limit: 'number' },
   },
-  'settings.changed': { level: 'debug', sentence: 'Settings of a tenant changed.' },
+  'settings.changed': { level: 'debug', sentence: 'Tenant settings changed' },
   'plugin.failed': {
     level: 'warn',
-    sentence: 'A plugin threw, gave no answer in time or an answer of the wrong shape; it was treated as a refusal.',
+    sentence: 'Plugin call failed',
     reasons: ['throw', 'timeout', 'shape', 'overload', 'circuit-open'],
     detail: { plugin: 'string', call: 'string', message: 'string' },
   },
@@ -234,7 +237,7 @@ export const EVENTS = {
 
 export type EventType = keyof typeof EVENTS
 
-/** Why something that a client asked for failed. */
+/** The `reason` in the event of a failed operation. */
 export type FailureWord = 'unavailable' | 'timeout' | 'quota' | 'overload' | 'internal'
 
 export function failureWord(error: unknown): FailureWord {
@@ -263,7 +266,7 @@ type Fields<Detail> = {
       : boolean
 }
 
-/** The detail of an event of one type: its reason, where it has reasons, and any of the fields of the catalogue. */
+/** The `detail` of one event type: its reason, if the type has reasons, and any of the fields in the catalogue. */
 export type EventDetail<Type extends EventType> = ((typeof EVENTS)[Type] extends { reasons: readonly (infer Reason)[] }
   ? { readonly reason: Reason }
   : unknown) &

@@ -2,19 +2,19 @@ import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { DROP_REASONS, type DropReason } from './catalogue.ts'
 
-/** The label of all tenants above the bound together; no tenant has such a name. */
+/** The label shared by all tenants beyond the limit. It is not a valid tenant name. */
 export const OTHER_TENANTS = '(other)'
 
 /**
- * Dropped messages by tenant and reason: plain numbers, counted whether or not anybody listens to events.
+ * Counts dropped messages by tenant and reason, whether or not anything listens to events.
  *
- * The first `tenantsMax` tenants that lose something are counted by name, the others together, so that no client
- * can make the metrics grow without bound.
+ * The first `tenantsMax` tenants with a drop get their own label and the rest share one, so that clients cannot make
+ * the metrics grow without bound.
  */
 export class DropCounters implements MetricSource {
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, Float64Array>()
-  /** The last one counted: losses come in runs. */
+  /** Caches the last tenant, because drops come in bursts. */
   #lastTenant: string | null = null
   #lastCounts: Float64Array = new Float64Array(DROP_REASONS.length)
 
@@ -30,7 +30,7 @@ export class DropCounters implements MetricSource {
     this.#lastCounts[DROP_REASONS.indexOf(reason)]! += count
   }
 
-  /** Calls back for every pair that lost something. */
+  /** Calls `callback` for every tenant and reason with a non-zero count. */
   forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void {
     for (const [tenant, counts] of this.#byTenant) {
       for (const [index, reason] of DROP_REASONS.entries()) {
@@ -40,7 +40,7 @@ export class DropCounters implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Messages given up for somebody, by reason.'
+    const help = 'Dropped messages, by tenant and reason.'
     this.forEach((tenant, reason, count) => {
       sink.counter('flockmq_messages_dropped_total', help, count, { tenant, reason })
     })

@@ -14,7 +14,7 @@ export interface EventBusOptions {
   drops?: DropCounters
 }
 
-/** MQTT 5 reason codes of drops; the rest has none of its own. */
+/** The MQTT 5 reason code for each drop reason that has one. */
 const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
   'too-large': 0x95,
   'not-authorized': 0x87,
@@ -25,14 +25,14 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
 }
 
 /**
- * Brings events to whoever wants them.
+ * Dispatches events to listeners.
  *
- * Ask {@link enabled} before making a detail: one lookup, and nothing else happens while nobody listens. A listener
- * that throws is counted and logged; it disturbs neither the broker nor the other listeners.
+ * Call {@link enabled} before building an event's detail, so that an event without listeners costs only one lookup. A
+ * listener that throws is counted and logged, and affects neither the broker nor other listeners.
  */
 export class EventBus implements MetricSource {
   readonly drops: DropCounters
-  /** Somebody listens to what each message causes: the one field that hot paths look at. */
+  /** True if any per-message event has a listener. Hot paths check only this field. */
   messages = false
   readonly #clock: Clock
   readonly #logger: Logger
@@ -46,16 +46,16 @@ export class EventBus implements MetricSource {
     for (const type of Object.keys(EVENTS) as EventType[]) this.#byType.set(type, [])
   }
 
-  /** Adds a listener; the returned function takes it away again. */
+  /** Adds a listener. Returns a function that removes it. */
   add(plugin: EventPlugin): () => void {
     const types = plugin.types ?? Object.keys(EVENTS)
     for (const type of types) {
       if (isEventType(type)) continue
-      const message = `Cannot use event plugin "${plugin.name}": it wants events of type "${type}", which do not exist`
+      const message = `Cannot use event plugin "${plugin.name}": unknown event type "${type}"`
       throw new BrokerError('PLUGIN_FAILED', message)
     }
     for (const type of types as EventType[]) this.#byType.set(type, [...this.#byType.get(type)!, plugin])
-    this.#look()
+    this.#updateMessagesFlag()
     return () => {
       for (const [type, plugins] of this.#byType) {
         this.#byType.set(
@@ -63,11 +63,11 @@ export class EventBus implements MetricSource {
           plugins.filter((other) => other !== plugin),
         )
       }
-      this.#look()
+      this.#updateMessagesFlag()
     }
   }
 
-  /** True when somebody listens. */
+  /** True if this event type has a listener. */
   enabled(type: EventType): boolean {
     return this.#byType.get(type)!.length > 0
   }
@@ -89,13 +89,13 @@ export class EventBus implements MetricSource {
       reasonCode,
       detail: detail as BrokerEvent['detail'],
     }
-    for (const plugin of plugins) this.#give(plugin, event)
+    for (const plugin of plugins) this.#dispatch(plugin, event)
   }
 
   /**
-   * Counts messages that are given up, and reports them as `message.dropped` where somebody listens. Every place
-   * that gives up a message calls this, so it takes no detail object. `clientId` is the receiver's, or the
-   * publisher's where nobody at all gets it.
+   * Counts dropped messages, and emits `message.dropped` if it has a listener. Every drop goes through here, so it
+   * takes plain arguments instead of a detail object. `clientId` is the subscriber's, or the publisher's if no
+   * subscriber gets the message.
    */
   drop(reason: DropReason, tenant: TenantId, clientId: string, topic: string, qos: QoS, count = 1): void {
     this.drops.add(tenant, reason, count)
@@ -106,23 +106,23 @@ export class EventBus implements MetricSource {
   collect(sink: MetricSink): void {
     this.drops.collect(sink)
     for (const [plugin, count] of this.#failures) {
-      sink.counter('flockmq_event_plugin_failures_total', 'Events that a plugin threw at.', count, { plugin })
+      sink.counter('flockmq_event_plugin_failures_total', 'Exceptions thrown by event plugins.', count, { plugin })
     }
   }
 
-  #look(): void {
+  #updateMessagesFlag(): void {
     this.messages = [...this.#byType].some(([type, plugins]) => plugins.length > 0 && 'perMessage' in EVENTS[type])
   }
 
-  #give(plugin: EventPlugin, event: BrokerEvent): void {
+  #dispatch(plugin: EventPlugin, event: BrokerEvent): void {
     try {
       plugin.report(event)
     } catch (error) {
       const count = (this.#failures.get(plugin.name) ?? 0) + 1
       this.#failures.set(plugin.name, count)
-      // One line for every power of two: a broken plugin throws at every event.
+      // Log only when the count is a power of two, because a broken plugin throws on every event.
       if ((count & (count - 1)) !== 0) return
-      this.#logger.warn({ plugin: plugin.name, type: event.type, count, err: error }, 'An event plugin threw')
+      this.#logger.warn({ plugin: plugin.name, type: event.type, count, err: error }, 'Event plugin threw an exception')
     }
   }
 }

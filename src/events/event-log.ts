@@ -40,14 +40,16 @@ const LOGIN_FAILURES: readonly unknown[] = ['bad-credentials', 'not-authorized',
 const LEVELS: readonly EventLevel[] = ['debug', 'info', 'warn']
 
 /**
- * Writes events to the log, rate limited by type, reason and tenant, so that a storm of refused clients neither fills the disk
- * nor hides another cause or tenant. A disconnect that the broker caused is logged at `info`, any other at `debug`.
- * It needs no event for dropped messages: it reads their counters once a period and writes a line for those that rose most.
- * What each message causes is for listeners that ask for it: it would fill the log, and slow the messages down.
+ * Writes events to the log, rate limited by type, reason and tenant, so that a storm of refused clients neither fills
+ * the disk nor hides another cause or tenant. A disconnect that the broker caused is logged at `info`, any other at
+ * `debug`.
+ *
+ * Dropped messages are logged from their counters once per period, with a line for those that rose most. Per-message
+ * events are never logged, because they would fill the log and slow down delivery.
  */
 export class EventLog implements EventPlugin {
   readonly name = 'log'
-  /** For the event bus, which reads them when the log is added. */
+  /** The event bus reads these when the log is added to it. */
   types: readonly EventType[]
   readonly #options: EventLogOptions
   readonly #drops: DropCounters
@@ -63,7 +65,7 @@ export class EventLog implements EventPlugin {
     this.types = typesFrom(options.level)
   }
 
-  /** Writes events from that level on; it is to be added to the event bus again. */
+  /** Sets the minimum level. The caller must then add the log to the event bus again. */
   choose(level: EventLevel): void {
     this.#level = level
     this.types = typesFrom(level)
@@ -138,7 +140,10 @@ export class EventLog implements EventPlugin {
     this.#writeDrops()
   }
 
-  /** Of thousands of tenants that lose something, those with most have a line. */
+  /**
+   * Logs the drops of the last period. Only the highest counts get their own line, because there may be thousands of
+   * tenants.
+   */
   #writeDrops(): void {
     const { logger, linesMax } = this.#options
     const risen: { tenant: string; reason: string; count: number }[] = []
@@ -155,7 +160,7 @@ export class EventLog implements EventPlugin {
     if (rest === 0) return
     logger.warn(
       { event: 'message.dropped', count: rest },
-      'More messages were dropped: /metrics has them by tenant and reason',
+      'More messages were dropped: see /metrics for counts by tenant and reason',
     )
   }
 }

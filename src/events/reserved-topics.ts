@@ -2,17 +2,19 @@ import type { TenantId } from '../base/ids.ts'
 import { topicMatches } from '../base/topic.ts'
 import type { TopicSink } from './sinks/topic.ts'
 
-/** Written by bridges of mosquitto, also as their will; the broker says nothing there. */
+/** mosquitto bridges publish their state here, also as a will. The broker does not use this topic. */
 const BRIDGE_STATE = '$SYS/broker/connection/+/state'
 
 /**
- * Topics that the broker alone publishes to: figures and events. What a subscriber reads there is the broker's word, so
- * that no client may publish there, whatever its permissions say. Asked once for each topic, not for each message.
+ * The topics to which only the broker publishes: statistics and events. No client may publish there, regardless of its
+ * permissions, so that subscribers can trust them. Checked once per topic, not per message.
  */
 export class ReservedTopics {
   readonly #sinks: readonly TopicSink[]
 
-  /** @param sinks those of this node; `$events` is reserved without any, since other nodes may have them */
+  /**
+   * @param sinks this node's topic sinks. `$events` is reserved even without any, because other nodes may have them.
+   */
   constructor(sinks: readonly TopicSink[] = []) {
     this.#sinks = sinks
   }

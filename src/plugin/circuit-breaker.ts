@@ -1,14 +1,16 @@
 /**
- * Stops asking what keeps failing, for a while; then asks once, and goes on if that succeeds. A pure machine.
+ * A circuit breaker, as a pure state machine. After repeated failures it rejects calls for a while, then lets one probe
+ * through, and closes again if that succeeds.
  *
- * Calls have a subject, such as a user. A run of failures may be caused by one subject's requests, so the open circuit rejects only
- * the subjects that failed. It rejects all once `failuresMax` different subjects have failed with no success in between.
+ * Calls have a subject, such as a user. A run of failures may be caused by one subject's requests, so the open circuit
+ * rejects only the subjects that failed. It rejects all once `failuresMax` different subjects have failed with no
+ * success in between.
  *
  * Source: Nygard, "Release It!", chapter 5 (Circuit Breaker).
  */
 export class CircuitBreaker {
   failuresTotal = 0
-  /** Calls that were not made since the circuit was open. */
+  /** Calls rejected because the circuit was open. */
   sparedTotal = 0
   readonly #failuresMax: number
   readonly #openMs: number
@@ -28,7 +30,10 @@ export class CircuitBreaker {
     return this.#failuresInARow >= this.#failuresMax
   }
 
-  /** May the call be made? After the time, one call is let through at a time until one succeeds. */
+  /**
+   * Returns true if the call may be made. After `openMs`, an open circuit lets one probe through at a time until one
+   * succeeds.
+   */
   allows(nowMs: number, subject = ''): boolean {
     if (!this.open) return true
     if (this.#failing.size < this.#failuresMax && !this.#failing.has(subject)) return true

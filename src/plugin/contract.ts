@@ -5,28 +5,38 @@ import type { Message, QoS } from '../base/message.ts'
 import type { EventType } from '../events/catalogue.ts'
 import type { TenantSettings } from '../tenant/settings.ts'
 
-/** What the function is given that a plugin module exports. */
+/** The argument of the factory function that a plugin module exports. */
 export interface PluginContext {
   clock: Clock
   logger: Logger
 }
 
 /**
- * Who may connect and do what. One answer at CONNECT gives tenant and permissions; checks on the message path are
- * synchronous on what that answer gave, or promises bounded by a deadline.
+ * Authenticates clients and authorizes their actions. The result of a CONNECT carries the client's tenant and its
+ * {@link Permissions}, which the broker checks on the message path. A check is synchronous, or a promise that must
+ * settle within `plugins.deadlineMs`.
  */
 export interface AuthPlugin {
   readonly name: string
-  /** Password or certificate, any protocol version. Never throws for bad credentials: answers `refused`. */
+  /**
+   * Authenticates a CONNECT of any protocol version, by password or certificate. For bad credentials, return `refused`
+   * instead of throwing.
+   */
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult>
-  /** MQTT 5 enhanced authentication (4.12), first and every further AUTH, and re-authentication. Absent: 0x8C. */
+  /**
+   * Handles MQTT 5 enhanced authentication (MQTT 5.0 4.12): the CONNECT, every further AUTH, and re-authentication. If
+   * it is absent, clients that name an authentication method are refused with 0x8C.
+   */
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /**
-   * Whether a client that is away may still publish its will, which is due: as {@link Permissions.publish}, of whom only the
-   * names are known. Answered at once, by the rules at hand. Absent, or where it fails: what the CONNECT was allowed holds.
+   * Decides whether the will of an offline client may still be published when it becomes due. It is like
+   * {@link Permissions.publish}, but must be synchronous and gets only the client's names. If it is absent or throws,
+   * the decision made at CONNECT stands.
    */
   mayPublishWill?(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean
-  /** Raised whenever permissions may have changed (a file was reloaded): cached decisions are void. */
+  /**
+   * Increment this whenever permissions may have changed, such as after a file reload. It invalidates cached decisions.
+   */
   readonly generation: number
   start?(): Promise<void>
   stop?(): Promise<void>
@@ -35,12 +45,12 @@ export interface AuthPlugin {
 export interface AuthRequest {
   protocol: 3 | 4 | 5
   clientId: string
-  /** Null where the client sent none. */
+  /** Null if the client sent no user name. */
   username: string | null
   password: Uint8Array | null
   address: string
   listener: string
-  /** Present where the client gave a verified certificate. */
+  /** The client's verified TLS certificate, or null if it presented none. */
   certificate: { commonName: string; subject: Record<string, string>; fingerprint: string } | null
   userProperties: readonly (readonly [string, string])[]
 }
@@ -55,51 +65,57 @@ export interface AwayClient {
 export type AuthResult =
   | { result: 'accepted'; identity: Identity }
   /**
-   * MQTT 5 reason code: 0x86 bad user name or password, 0x87 not authorized, 0x8A banned, 0x88 unavailable. With the last,
-   * and with 0x80, 0x83 and 0x89, a 3.x client is closed without an answer, so that it tries again.
+   * `reasonCode` is an MQTT 5 reason code: 0x86 bad user name or password, 0x87 not authorized, 0x8A banned, 0x88
+   * server unavailable. For 0x80, 0x83, 0x88 and 0x89, an MQTT 3.x connection is closed without a CONNACK, so that the
+   * client retries.
    */
   | { result: 'refused'; reasonCode: number; reason: string }
 
 export interface Identity {
   tenant: TenantId
-  /** Stable name of the user; empty for anonymous ones. */
+  /** The user's stable name; empty for an anonymous client. */
   user: string
   attributes: Readonly<Record<string, string>>
   permissions: Permissions
-  /** What MQTT 5 response information shall say; null = none. */
+  /** The Response Information to send in an MQTT 5 CONNACK; null for none. */
   responseInformation?: string | null
-  /** When the connection ends unless the client authenticates again (MQTT 5: 0xA0), ms since 1970; null = never. */
+  /**
+   * Unix time in ms at which the connection is closed (MQTT 5: 0xA0) unless the client re-authenticates; null for
+   * never.
+   */
   expiresAtMs?: number | null
 }
 
-/** True = allowed. */
+/** True allows the subscription, false denies it, and a number denies it with that MQTT 5 reason code. */
 export type SubscribeDecision = boolean | number
 
 /** True = allowed, false = denied, null = the authorizer is unavailable and the client should retry. */
 export type PublishDecision = boolean | null
 
-/** What a client may do. `all` spares every check. */
+/** What a client is authorized to do. If `all` is true, the broker skips every check. */
 export interface Permissions {
   readonly all: boolean
   /**
-   * True where the rules are here, so that a refusal is never a failure to ask: then what they no longer allow ends, when
-   * {@link AuthPlugin.generation} is raised, and when the client comes back or authenticates again.
+   * True if the rules are evaluated locally, so that a denial never results from an unreachable authorizer. The broker
+   * then withdraws subscriptions that are no longer allowed: when {@link AuthPlugin.generation} changes, and when the
+   * client reconnects or re-authenticates.
    */
   readonly atHand?: boolean
   /**
-   * True once the client would be let in no more, such as a user that was removed: its connection ends (MQTT 5: 0x87). Looked at
-   * when {@link AuthPlugin.generation} is raised.
+   * True once the client's credentials are no longer valid, for example because its user was deleted. The broker reads
+   * it when {@link AuthPlugin.generation} changes, and then closes the connection (MQTT 5: 0x87).
    */
   readonly revoked?: boolean
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
   /**
-   * False is 0x87; a number is the MQTT 5 reason code of another refusal, 0x80 or more. 0x88 and 0x89 mean that the
-   * authorizer is unavailable: the connection is closed without a SUBACK, so that the client retries.
+   * Authorizes a subscription. False denies it with 0x87, and a number (0x80 or higher) with that MQTT 5 reason code.
+   * 0x88 and 0x89 mean that the authorizer is unavailable: the connection is closed without a SUBACK, so that the
+   * client retries.
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Asked before a retained message is delivered; where the rules are {@link atHand}, also for each message to a persistent
-   * session: that keeps subscriptions which are withdrawn, and gets nothing by them.
+   * Authorizes the delivery of a retained message. If {@link atHand} is true, it is also called for each message to a
+   * persistent session, which keeps its withdrawn subscriptions but must receive nothing through them.
    */
   receive(topic: string): boolean
 }
@@ -107,7 +123,7 @@ export interface Permissions {
 export interface ExtendedAuthRequest extends AuthRequest {
   method: string
   data: Uint8Array | null
-  /** The same for all steps of one exchange: a place for the plugin's state. */
+  /** The same object for all steps of one exchange. The plugin can keep its state in it. */
   exchange: object
   reauthentication: boolean
 }
@@ -117,42 +133,54 @@ export type ExtendedAuthResult =
   | { result: 'accepted'; identity: Identity; data: Uint8Array | null }
   | { result: 'refused'; reasonCode: number; reason: string }
 
-/** Per-tenant values; the same object until one changes. */
+/** Overrides tenant settings. The broker polls it for every tenant in use. */
 export interface SettingsPlugin {
-  /** What this plugin overrides for a tenant; absent keys keep the configured value. Synchronous, from memory. */
+  /**
+   * Returns the overrides for a tenant; absent keys keep their configured value. Must be synchronous, so serve it from
+   * memory.
+   */
   provide(tenant: TenantId): Partial<TenantSettings> | null
 }
 
 export type { TenantSettings }
 
-/** Something happened to a client or a message. `type` is from the catalogue in `events/catalogue.ts`. */
+/** An event about a client or a message. The types are listed in docs/events.md. */
 export interface BrokerEvent {
   type: EventType
   tenant: TenantId
   clientId: string
-  /** Ms since 1970. */
+  /** Unix time in ms. */
   timeMs: number
   reasonCode: number
   detail: Readonly<Record<string, string | number | boolean>>
 }
 
-/** Takes events; must not throw, must not block. */
+/** Receives events. It must not throw or block. */
 export interface EventPlugin {
   readonly name: string
-  /** Which types it wants; null = all. */
+  /** The event types to receive; null for all. */
   readonly types: readonly string[] | null
   report(event: BrokerEvent): void
   stop?(): Promise<void>
 }
 
-/** May a tenant use more of something? Asked at CONNECT, SUBSCRIBE and by second, not by message. */
+/**
+ * Decides whether a tenant may use more of a resource. Called on CONNECT, on SUBSCRIBE and periodically, never per
+ * message.
+ */
 export interface ThrottlePlugin {
   hasResource(tenant: TenantId, resource: string): boolean
 }
 
-/** Where a client should go instead of here: MQTT 5 0x9C (use another server) or 0x9D (server moved). */
+/**
+ * Redirects connecting clients to another server, with MQTT 5 reason code 0x9C (use another server) or 0x9D (server
+ * moved).
+ */
 export interface BalancerPlugin {
-  /** `reference`: null, where it is to know another one itself. MQTT 3.x clients are refused without a word of it. */
+  /**
+   * Returns null to accept the client on this node. `reference` is the Server Reference, or null if the client should
+   * pick another server itself. MQTT 3.x has no redirects, so those clients are only refused.
+   */
   redirect(client: {
     protocol: 3 | 4 | 5
     tenant: TenantId
@@ -160,51 +188,54 @@ export interface BalancerPlugin {
     address: string
   }): { permanent: boolean; reference: string | null } | null
   /**
-   * The tenant's clients have places of their own: none is sent elsewhere so that nodes have as many each. Absent: no tenant's
-   * have.
+   * Returns true if this plugin decides where the tenant's clients connect. The broker then does not move them to even
+   * out connections between nodes. If it is absent, this is false for all tenants.
    */
   places?(tenant: TenantId): boolean
 }
 
-/** What the running broker does for plugins. */
+/** The operations that the running broker offers to plugins. */
 export interface BrokerAccess {
-  /** A message of QoS 0; resolves with the number of its receivers. */
+  /** Publishes a QoS 0 message. Resolves with the number of receivers. */
   publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
   /** Adds or removes a route to a receiver of a sub-broker; the higher incarnation wins. */
   route(route: ReceiverRoute & { op: 'add' | 'remove' }): Promise<void>
 }
 
-/** Messages that fit `filter` go to `receiver`, which only the sub-broker knows. */
+/** A route that sends messages matching `filter` to `receiver`, a name that only the sub-broker interprets. */
 export interface ReceiverRoute {
   tenant: TenantId
   filter: string
   broker: string
   receiver: string
-  /** Absent: later than all that were given so far. */
+  /** Orders changes to the same route. The default is higher than any incarnation used so far. */
   incarnation?: number
 }
 
 /**
- * Takes messages for receivers that are no MQTT clients: a database, a queue, another system.
+ * Delivers messages to receivers that are not MQTT clients, such as a database or a queue.
  *
- * Routes are the cluster's, deliveries are this node's: a message is handed to the sub-broker on the node that it was
- * published to. So every node with clients loads it.
+ * Routes are cluster-wide, but a message is delivered to the sub-broker on the node where it was published. Every node
+ * that accepts clients must therefore load the plugin.
  */
 export interface SubBrokerPlugin {
   readonly name: string
   /**
-   * True: at least once. A publisher of QoS 1 or 2 is answered when its message was taken, and else sends it again.
-   * False: the publisher never waits for it; what is not taken is lost, and counted.
+   * If true, delivery is at least once: a QoS 1 or 2 message is acknowledged only after the plugin has accepted it, so
+   * the publisher resends it after a failure. If false, the publisher never waits, and failed messages are dropped and
+   * counted.
    */
   readonly acknowledges: boolean
-  /** The broker runs: from now on there are routes, and messages come. Called again, later, where it fails. */
+  /** Called once the broker is running and routes can be added. If it fails, it is retried later. */
   start(receivers: Receivers): void | Promise<void>
-  /** One result for each delivery, in their order. One call at a time; what comes meanwhile is in the next. */
+  /**
+   * Returns one result per delivery, in order. Calls never overlap: messages that arrive meanwhile form the next batch.
+   */
   deliver(deliveries: readonly Delivery[]): readonly DeliveryResult[] | Promise<readonly DeliveryResult[]>
   stop?(): Promise<void>
 }
 
-/** Routes of one sub-broker's receivers. They outlive the process; adding one again is no mistake. */
+/** Manages the routes of one sub-broker. Routes survive restarts, and adding one twice is harmless. */
 export interface Receivers {
   add(tenant: string, filter: string, receiver: string): Promise<void>
   remove(tenant: string, filter: string, receiver: string): Promise<void>
@@ -212,20 +243,20 @@ export interface Receivers {
 
 export interface Delivery {
   tenant: TenantId
-  /** As the routes name them. */
+  /** The filter and the receiver of the route that matched. */
   filter: string
   receiver: string
-  /** Not to be changed: others get the same. */
+  /** Shared with other receivers: do not modify it. */
   message: Message
 }
 
-/** `no-receiver`: there is no such receiver any more, and its route is removed. */
+/** `no-receiver` means that the receiver no longer exists. The broker then removes its route. */
 export type DeliveryResult = 'ok' | 'no-receiver' | 'overloaded' | 'failed'
 
-/** Adds to the MQTT 5 user properties of what clients publish. Synchronous: it runs for every message. */
+/** Sets the MQTT 5 user properties of published messages. It runs synchronously for every message. */
 export interface UserPropertiesPlugin {
   readonly name: string
-  /** All of them, for subscribers to see, in place of those that came; null = as they came. */
+  /** Returns the complete list of user properties that subscribers will see, or null to keep the original ones. */
   userProperties(message: PublishedMessage): readonly (readonly [string, string])[] | null
 }
 
@@ -234,7 +265,7 @@ export interface PublishedMessage {
   clientId: string
   user: string
   topic: string
-  /** Ms since 1970. */
+  /** Unix time in ms. */
   timeMs: number
   userProperties: readonly (readonly [string, string])[]
 }

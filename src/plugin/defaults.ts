@@ -1,7 +1,7 @@
 import type { BalancerPlugin, ThrottlePlugin } from './contract.ts'
 
-/** Every tenant may use as much as its settings let it. */
+/** The default throttle plugin: tenants are limited only by their settings. */
 export const unlimited: ThrottlePlugin = { hasResource: () => true }
 
-/** Every client stays where it came to. */
+/** The default balancer plugin: it never redirects a client. */
 export const stay: BalancerPlugin = { redirect: () => null }

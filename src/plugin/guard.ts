@@ -10,11 +10,11 @@ export interface GuardOptions {
   clock: Clock
   logger: Logger
   events: EventBus
-  /** How long an answer may take. */
+  /** Timeout for one plugin call. */
   deadlineMs?: number
-  /** Calls of one plugin that may be without an answer. */
+  /** Maximum number of pending calls to one plugin. */
   pendingMax?: number
-  /** Failures in a row after which the plugin is left alone for {@link GuardOptions.openMs}. */
+  /** Number of consecutive failures that opens the circuit breaker for {@link GuardOptions.openMs}. */
   failuresMax?: number
   openMs?: number
 }
@@ -27,7 +27,7 @@ export type Failure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open
  */
 export class RequestDeclined extends Error {}
 
-/** On whose behalf a plugin is asked, for the event that tells of a failure. */
+/** The client on whose behalf a plugin is called. It is named in the `plugin.failed` event. */
 export interface Asker {
   tenant: TenantId
   clientId: string
@@ -35,15 +35,15 @@ export interface Asker {
   user?: string | null
 }
 
-/** Where the options name none. */
+/** The default for {@link GuardOptions.deadlineMs}. */
 export const DEADLINE_MS = 5_000
 const PENDING_MAX = 10_000
 const FAILURES_MAX = 20
 const OPEN_MS = 5_000
 
 /**
- * Stands between the broker and somebody else's code: a throw, a rejection, a late answer or one of the wrong shape
- * becomes the answer that the caller names for a failure. Nothing gets past it, and nothing waits longer than the deadline.
+ * Isolates the broker from plugin code. If a call throws, rejects, times out or returns a value of the wrong shape, the
+ * caller gets its own fallback value instead. No exception escapes, and no call is awaited beyond the deadline.
  */
 export class PluginGuard implements MetricSource {
   readonly breaker: CircuitBreaker
@@ -59,7 +59,7 @@ export class PluginGuard implements MetricSource {
     this.breaker = new CircuitBreaker(options.failuresMax ?? FAILURES_MAX, options.openMs ?? OPEN_MS)
   }
 
-  /** The call's answer if it is given at once and `valid`, a promise of it if it is not given at once. */
+  /** Calls the plugin and returns its result, or that of `onFailure`. Returns a promise only if the plugin did. */
   ask<Answer>(
     call: string,
     asker: Asker,
@@ -86,7 +86,7 @@ export class PluginGuard implements MetricSource {
     }
   }
 
-  /** The same for what must be answered at once. */
+  /** Like {@link ask}, for plugin functions that must be synchronous. Returns `onFailure` if the plugin throws. */
   askSync<Answer>(call: string, asker: Asker, ask: () => Answer, onFailure: Answer): Answer {
     this.#callsTotal++
     try {
@@ -97,19 +97,27 @@ export class PluginGuard implements MetricSource {
     }
   }
 
-  /** Counts a call that its caller has made and judged by itself. @param failure null: it went well */
+  /**
+   * Records a plugin call that was made and validated outside this guard.
+   * @param failure null if the call succeeded
+   */
   note(call: string, asker: Asker, failure: { reason: Failure; message: string } | null): void {
     this.#callsTotal++
-    if (failure !== null) this.#tell(failure.reason, call, asker, failure.message)
+    if (failure !== null) this.#reportFailure(failure.reason, call, asker, failure.message)
   }
 
   collect(sink: MetricSink): void {
     const plugin = this.#plugin
-    sink.counter('flockmq_plugin_calls_total', 'Questions to plugins.', this.#callsTotal, { plugin })
-    sink.gauge('flockmq_plugin_pending', 'Questions to plugins without an answer yet.', this.#pending, { plugin })
-    sink.gauge('flockmq_plugin_circuit_open', '1 while a plugin is left alone.', this.breaker.open ? 1 : 0, { plugin })
+    sink.counter('flockmq_plugin_calls_total', 'Calls to plugins.', this.#callsTotal, { plugin })
+    sink.gauge('flockmq_plugin_pending', 'Plugin calls in flight.', this.#pending, { plugin })
+    sink.gauge(
+      'flockmq_plugin_circuit_open',
+      '1 while the circuit breaker of a plugin is open.',
+      this.breaker.open ? 1 : 0,
+      { plugin },
+    )
     for (const [reason, count] of this.#failures) {
-      sink.counter('flockmq_plugin_failures_total', 'Questions without a valid answer.', count, { plugin, reason })
+      sink.counter('flockmq_plugin_failures_total', 'Failed plugin calls, by reason.', count, { plugin, reason })
     }
   }
 
@@ -148,15 +156,15 @@ export class PluginGuard implements MetricSource {
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
       this.breaker.failed(clock.monotonic(), subjectOf(asker))
     }
-    const count = this.#tell(reason, call, asker, error instanceof Error ? error.message : '')
-    // The stack is for whoever wrote the plugin: once for every power of two.
+    const count = this.#reportFailure(reason, call, asker, error instanceof Error ? error.message : '')
+    // Logs the stack trace for the plugin's author, but only when the failure count is a power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {
-      logger.warn({ plugin: this.#plugin, call, count, err: error }, 'A plugin threw')
+      logger.warn({ plugin: this.#plugin, call, count, err: error }, 'Plugin threw an exception')
     }
   }
 
-  /** Gives how many such failures there were. */
-  #tell(reason: Failure, call: string, { tenant, clientId }: Asker, message: string): number {
+  /** Counts the failure and emits `plugin.failed`. Returns the number of failures with this reason so far. */
+  #reportFailure(reason: Failure, call: string, { tenant, clientId }: Asker, message: string): number {
     const count = (this.#failures.get(reason) ?? 0) + 1
     this.#failures.set(reason, count)
     this.#options.events.report('plugin.failed', tenant, clientId, 0x88, {

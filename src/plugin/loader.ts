@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url'
 import { BrokerError } from '../base/errors.ts'
 import type { PluginContext } from './contract.ts'
 
-/** Functions that a plugin must have; those that end with `?` it may have. */
+/** The names of a plugin's methods. A name that ends with `?` is optional. */
 export type PluginShape = readonly string[]
 
 export const AUTH_SHAPE: PluginShape = ['authenticate', 'authenticateExtended?', 'mayPublishWill?', 'start?', 'stop?']
@@ -16,8 +16,8 @@ export const SUB_BROKER_SHAPE: PluginShape = ['start', 'deliver', 'stop?']
 export const USER_PROPERTIES_SHAPE: PluginShape = ['userProperties']
 
 /**
- * Loads a plugin from a module: a path relative to `folder`, or a package that is installed there. Its default
- * export is the plugin, or a function of {@link PluginContext} that makes it. Throws PLUGIN_FAILED.
+ * Loads a plugin module, given as a path relative to `folder` or as a package installed there. Its default export is
+ * the plugin, or a factory function that takes a {@link PluginContext}. Throws PLUGIN_FAILED.
  */
 export async function loadPlugin<Plugin>(
   kind: string,
@@ -39,7 +39,7 @@ export async function loadPlugin<Plugin>(
     throw fail(cause instanceof Error ? cause.message.split('\n')[0]! : String(cause), cause)
   }
   if (typeof exported !== 'object' || exported === null) {
-    throw fail('its default export must be the plugin, or a function that makes it')
+    throw fail('its default export must be the plugin or a function that returns it')
   }
   for (const entry of shape) {
     const name = entry.replace('?', '')
@@ -50,7 +50,7 @@ export async function loadPlugin<Plugin>(
   return named(exported, specifier) as Plugin
 }
 
-/** Plugins need not name themselves; then they are called as the configuration calls them. */
+/** Gives a plugin that has no name its module specifier as the name. */
 function named(plugin: { name?: unknown }, specifier: string): object {
   if (typeof plugin.name === 'string' && plugin.name !== '') return plugin
   return Object.defineProperty(plugin, 'name', { value: specifier })

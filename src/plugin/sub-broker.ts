@@ -5,32 +5,32 @@ import { failureWord } from '../events/catalogue.ts'
 import type { BrokerAccess, Delivery, DeliveryResult, ReceiverRoute, SubBrokerPlugin } from './contract.ts'
 import { type GuardOptions, PluginGuard } from './guard.ts'
 
-/** Messages in one call. */
+/** Maximum number of messages in one `deliver()` call. */
 const BATCH_MAX = 500
-/** Messages that wait while the plugin is busy, and their bytes. */
+/** Limits on the messages that are queued while the plugin is busy, by count and by bytes. */
 const WAITING_MAX = 50_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 
-/** Between tries to start, doubled each time: a cluster that is forming has no routes yet. */
+/** Delay before `start()` is retried, doubled each time. It can fail while the cluster is still forming. */
 const START_PAUSE_MS = 1_000
 const START_PAUSE_MS_MAX = 60_000
 
 const RESULTS: readonly unknown[] = ['ok', 'no-receiver', 'overloaded', 'failed'] satisfies DeliveryResult[]
 
-/** A message for one receiver, as the match gives it. */
+/** A message for one sub-broker receiver, with the incarnation of the route that matched it. */
 export interface Handover extends Delivery {
   incarnation: number
 }
 
 interface Waiting {
   delivery: Handover
-  /** Null where nobody waits: what is lost is counted then. */
+  /** Null if the publisher does not wait for the result. A failure is then counted as a dropped message. */
   done: ((error: Error | null) => void) | null
 }
 
 /**
- * A sub-broker as routing sees it: takes one message at a time and never throws. The plugin gets them many at a time, in
- * order, one call after the other; a call that fails or is late failed for all its messages.
+ * Adapts a sub-broker plugin to the router. It accepts one message at a time and never throws. The plugin receives the
+ * messages in order and in batches, one call at a time. A call that fails or times out fails all its messages.
  */
 export class SubBrokerGate implements MetricSource {
   readonly name: string
@@ -43,7 +43,7 @@ export class SubBrokerGate implements MetricSource {
   #working: Promise<void> | null = null
   #stopping = false
   #cancelStart = () => {}
-  #taken = 0
+  #accepted = 0
   #lost = 0
 
   constructor(plugin: SubBrokerPlugin, options: GuardOptions) {
@@ -53,7 +53,7 @@ export class SubBrokerGate implements MetricSource {
     this.#guard = new PluginGuard(plugin.name, options)
   }
 
-  /** The broker runs. What the plugin does now is not waited for: routes need other nodes. */
+  /** Starts the plugin once the broker is running. Does not wait for it, because adding routes needs other nodes. */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
     void this.#start(broker, START_PAUSE_MS)
@@ -67,13 +67,13 @@ export class SubBrokerGate implements MetricSource {
       await this.#plugin.start({ add: change('add'), remove: change('remove') })
     } catch (error) {
       if (this.#stopping) return
-      logger.warn({ plugin: this.name, err: error }, 'A sub-broker did not start; it is tried again')
+      logger.warn({ plugin: this.name, err: error }, 'Sub-broker failed to start: retrying')
       const nextMs = Math.min(START_PAUSE_MS_MAX, pauseMs * 2)
       this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, nextMs))
     }
   }
 
-  /** @param done called once; null: the publisher does not wait */
+  /** @param done called once with the result; null if the publisher does not wait */
   deliver(delivery: Handover, done: ((error: Error | null) => void) | null): void {
     const waits = done !== null && this.#plugin.acknowledges ? done : null
     if (waits === null) done?.(null)
@@ -83,11 +83,11 @@ export class SubBrokerGate implements MetricSource {
     }
     this.#waiting.push(waiting)
     this.#waitingBytes += delivery.message.payload.length
-    // What else this turn of the loop brings goes along.
+    // Deferred, so that the other messages of this event loop iteration join the batch.
     this.#working ??= new Promise((resolve) => setImmediate(resolve)).then(() => this.#work())
   }
 
-  /** What waits is handed over first. */
+  /** Delivers the queued messages, then stops the plugin. */
   async stop(): Promise<void> {
     this.#stopping = true
     this.#cancelStart()
@@ -97,10 +97,10 @@ export class SubBrokerGate implements MetricSource {
 
   collect(sink: MetricSink): void {
     this.#guard.collect(sink)
-    const help = 'Messages for receivers of a sub-broker.'
-    sink.counter('flockmq_sub_broker_messages_total', help, this.#taken, { plugin: this.name, result: 'taken' })
+    const help = 'Messages passed to a sub-broker, by result.'
+    sink.counter('flockmq_sub_broker_messages_total', help, this.#accepted, { plugin: this.name, result: 'taken' })
     sink.counter('flockmq_sub_broker_messages_total', help, this.#lost, { plugin: this.name, result: 'failed' })
-    const waiting = 'Messages that wait for a sub-broker.'
+    const waiting = 'Messages queued for a sub-broker.'
     sink.gauge('flockmq_sub_broker_waiting', waiting, this.#waiting.length, { plugin: this.name })
   }
 
@@ -122,8 +122,8 @@ export class SubBrokerGate implements MetricSource {
 
   #settle({ delivery, done }: Waiting, result: DeliveryResult): void {
     if (result === 'ok' || result === 'no-receiver') {
-      if (result === 'ok') this.#taken++
-      else this.#forget(delivery)
+      if (result === 'ok') this.#accepted++
+      else this.#removeRoute(delivery)
       return done?.(null)
     }
     this.#lost++
@@ -131,7 +131,7 @@ export class SubBrokerGate implements MetricSource {
     const { topic, qos, publisher } = message
     const error = new BrokerError(
       result === 'overloaded' ? 'OVERLOADED' : 'UNAVAILABLE',
-      `Cannot hand a message to "${delivery.receiver}" of sub-broker "${this.name}": ${result}`,
+      `Cannot deliver a message to receiver "${delivery.receiver}" of sub-broker "${this.name}": ${result}`,
     )
     if (done !== null) return done(error)
     const { events } = this.#options
@@ -141,8 +141,10 @@ export class SubBrokerGate implements MetricSource {
     events.report('deliver.failed', tenant, publisher, 0, detail)
   }
 
-  /** By its incarnation, so that one that was added again meanwhile stays. */
-  #forget({ tenant, filter, receiver, incarnation }: Handover): void {
+  /**
+   * Removes the route of a receiver that no longer exists. The incarnation protects a route that was added again since.
+   */
+  #removeRoute({ tenant, filter, receiver, incarnation }: Handover): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }
     this.#broker?.route({ op: 'remove', ...route }).catch((error: unknown) => {
       this.#options.logger.warn({ err: error, tenant, filter, receiver }, 'Could not remove a stale route')

@@ -3,10 +3,13 @@ import type { PluginGuard } from './guard.ts'
 
 type Pairs = readonly (readonly [string, string])[]
 
-/** Of all names and values of one message: subscribers may take small packets only. */
+/**
+ * Limit on the total length of a message's property names and values, because subscribers may accept only small
+ * packets.
+ */
 const CHARACTERS_MAX = 16_384
 
-/** The plugin with what it may not do taken out: a throw or an odd answer leaves the message as it came. */
+/** Wraps the plugin so that a throw or an invalid result leaves the message's user properties unchanged. */
 export function guardUserProperties(plugin: UserPropertiesPlugin, guard: PluginGuard): UserPropertiesPlugin {
   return {
     name: plugin.name,
@@ -20,15 +23,16 @@ function checked(pairs: Pairs | null): Pairs | null {
   let characters = 0
   for (const pair of pairs) {
     if (pair.length !== 2 || !pair.every(isText)) {
-      throw new TypeError('userProperties() must give null or pairs of texts without U+0000')
+      throw new TypeError('userProperties() must return null or pairs of strings without U+0000')
     }
     characters += pair[0].length + pair[1].length
   }
-  if (characters > CHARACTERS_MAX) throw new RangeError(`userProperties() gave more than ${CHARACTERS_MAX} characters`)
+  if (characters > CHARACTERS_MAX)
+    throw new RangeError(`userProperties() returned more than ${CHARACTERS_MAX} characters`)
   return pairs
 }
 
-/** What UTF-8 and MQTT can carry (MQTT 5.0 1.5.4). */
+/** True for a string that is valid in MQTT: well-formed UTF-8 without U+0000 (MQTT 5.0 1.5.4). */
 function isText(text: unknown): boolean {
   return typeof text === 'string' && !/[\0\p{Surrogate}]/u.test(text)
 }

@@ -4,7 +4,7 @@ const KIB = 1024
 const MIB = 1024 * KIB
 const GIB = 1024 * MIB
 
-/** What one client may use: its connection, its session, its queue. */
+/** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
   topicAliasMax: {
     type: 'integer',
@@ -13,7 +13,7 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'count',
     live: true,
-    sentence: 'Topic aliases per connection and direction; each keeps a topic in memory; 0 = none.',
+    sentence: 'Maximum topic aliases per connection and direction. Each keeps a topic in memory; 0 = no aliases.',
   },
   packetBytesMax: {
     type: 'integer',
@@ -22,7 +22,7 @@ export const CLIENT_SETTINGS = {
     max: 16 * MIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Largest packet taken from a client; the bound of the node counts too, the smaller one is announced.',
+    sentence: 'Maximum size of a packet from a client. The node has its own limit, and the smaller one applies.',
   },
   receiveMaximum: {
     type: 'integer',
@@ -32,7 +32,7 @@ export const CLIENT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'QoS 1 and 2 messages of a client that may await their acknowledgement; fills a link of 5 ms at 25,000 messages a second.',
+      'Maximum unacknowledged QoS 1 and 2 messages from a client. The default allows 25,000 messages per second at a 5 ms round trip.',
   },
   sendMaximum: {
     type: 'integer',
@@ -42,7 +42,7 @@ export const CLIENT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'QoS 1 and 2 messages to a client that may await their acknowledgement; its own receive maximum counts too, which a 3.x client cannot name.',
+      'Maximum unacknowledged QoS 1 and 2 messages sent to a client. An MQTT 5 client can lower it with its own Receive Maximum.',
   },
   publishesPerSecondMax: {
     type: 'integer',
@@ -51,7 +51,7 @@ export const CLIENT_SETTINGS = {
     max: 1_000_000,
     unit: 'per second',
     live: true,
-    sentence: 'Publishes of one client, and as many at once after a quiet second; 0 = no limit.',
+    sentence: 'Maximum publish rate of one client, with bursts of up to one second of messages; 0 = no limit.',
   },
   publishRatePolicy: {
     type: 'choice',
@@ -59,7 +59,7 @@ export const CLIENT_SETTINGS = {
     choices: ['delay', 'disconnect'],
     live: true,
     sentence:
-      'What a client above that rate gets: it is read more slowly, or an MQTT 5 one is disconnected (0x96). 3.x clients cannot be told, and are always delayed.',
+      'What happens above publishesPerSecondMax: reads from the client are delayed, or it is disconnected (0x96). MQTT 3.x clients are always delayed.',
   },
   readBytesPerSecondMax: {
     type: 'integer',
@@ -68,7 +68,7 @@ export const CLIENT_SETTINGS = {
     max: GIB,
     unit: 'bytes per second',
     live: true,
-    sentence: 'Bytes read from one client, which is read more slowly above it; 0 = no limit.',
+    sentence: 'Maximum rate at which bytes are read from one client. Above it, reads are delayed; 0 = no limit.',
   },
   writtenBytesPerSecondMax: {
     type: 'integer',
@@ -77,7 +77,8 @@ export const CLIENT_SETTINGS = {
     max: GIB,
     unit: 'bytes per second',
     live: true,
-    sentence: 'Bytes written to one client, which counts as a slow one above it; 0 = no limit.',
+    sentence:
+      'Maximum rate at which bytes are written to one client. Above it, the client is treated as a slow consumer; 0 = no limit.',
   },
   filtersPerSubscribeMax: {
     type: 'integer',
@@ -86,7 +87,7 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'count',
     live: true,
-    sentence: 'Filters in one SUBSCRIBE; home automation sends up to 500.',
+    sentence: 'Maximum topic filters in one SUBSCRIBE. Home automation clients send up to 500.',
   },
   filtersPerSessionMax: {
     type: 'integer',
@@ -95,7 +96,7 @@ export const CLIENT_SETTINGS = {
     max: 1_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Subscriptions of one session; bounds the memory that one client can take.',
+    sentence: 'Maximum subscriptions per session. This limits the memory that one client can use.',
   },
   filterBytesPerSessionMax: {
     type: 'integer',
@@ -104,7 +105,8 @@ export const CLIENT_SETTINGS = {
     max: GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Bytes of the filters of one session, which nodes keep in memory: 20,000 filters of 200 bytes.',
+    sentence:
+      'Maximum total size of the topic filters of one session, which are kept in memory. The default fits 20,000 filters of 200 bytes.',
   },
   keepAliveSecondsMin: {
     type: 'integer',
@@ -114,7 +116,7 @@ export const CLIENT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'Shortest keep-alive of MQTT 5 clients: one with a shorter one is told to use this, none (0) stays none; 0 = as the client says.',
+      'Minimum keep-alive for MQTT 5 clients. A shorter one is raised to this value, but a disabled keep-alive stays disabled; 0 = no minimum.',
   },
   keepAliveSecondsMax: {
     type: 'integer',
@@ -124,7 +126,7 @@ export const CLIENT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'Longest keep-alive of MQTT 5 clients: one with a longer one or none is told to use this; 0 = as the client says.',
+      'Maximum keep-alive for MQTT 5 clients. A longer or disabled keep-alive is replaced by this value; 0 = no maximum.',
   },
   serverKeepAliveSeconds: {
     type: 'integer',
@@ -133,14 +135,14 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'seconds',
     live: true,
-    sentence: "Keep-alive that MQTT 5 clients are told to use instead of their own; 0 = the client's own.",
+    sentence: 'Keep-alive that all MQTT 5 clients must use (Server Keep Alive); 0 = each client chooses its own.',
   },
   willOnShutdown: {
     type: 'boolean',
     default: true,
     live: true,
     sentence:
-      'Publishes wills of clients whose connections a node ends because it stops or sends them elsewhere, as MQTT says; false: they are expected back, and their wills are withdrawn.',
+      'Publishes the wills of clients that a node disconnects because it shuts down or redirects them, as MQTT specifies. If false, those wills are discarded.',
   },
   willBytesMax: {
     type: 'integer',
@@ -149,13 +151,13 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'bytes',
     live: true,
-    sentence: 'Payload of a will; by default only the protocol bounds it.',
+    sentence: 'Maximum size of a will payload. The default is the protocol limit.',
   },
   forceTransient: {
     type: 'boolean',
     default: false,
     live: true,
-    sentence: 'Treats every session as one that ends with its connection.',
+    sentence: 'Ends every session when its connection closes, even if the client requests a persistent one.',
   },
   sessionExpirySecondsMin: {
     type: 'integer',
@@ -165,7 +167,7 @@ export const CLIENT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'Life of a session whose client asks for a shorter one; one that ends with its connection stays so. The longest life counts more.',
+      'Minimum session expiry interval. A shorter one is raised to this value, but an interval of 0 stays 0. sessionExpirySecondsMax takes precedence.',
   },
   sessionExpirySecondsMax: {
     type: 'integer',
@@ -175,7 +177,7 @@ export const CLIENT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'Life of a session without connection, and the one of 3.x sessions with clean session 0: a device may be away for a week; 4294967295 = for ever.',
+      'Maximum session expiry interval, and the interval of persistent MQTT 3.x sessions. The default is one week; 4294967295 = never expire.',
   },
   retainMatchMax: {
     type: 'integer',
@@ -184,7 +186,7 @@ export const CLIENT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Retained messages that a subscription is sent at first; 0 = all that match.',
+    sentence: 'Maximum retained messages sent for a new subscription; 0 = no limit.',
   },
   queueMessagesMax: {
     type: 'integer',
@@ -193,7 +195,8 @@ export const CLIENT_SETTINGS = {
     max: 10_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Messages waiting for one session: three hours of one a second.',
+    sentence:
+      'Maximum messages queued for one session. The default holds almost three hours at one message per second.',
   },
   queueBytesMax: {
     type: 'integer',
@@ -202,19 +205,19 @@ export const CLIENT_SETTINGS = {
     max: 64 * GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Bytes waiting for one session; holds every queue of messages up to 6 KiB each.',
+    sentence: 'Maximum bytes queued for one session. The default fits a full queue of 6 KiB messages.',
   },
   queueDropPolicy: {
     type: 'choice',
     default: 'oldest',
     choices: ['oldest', 'newest'],
     live: true,
-    sentence: 'What a full queue gives up; who comes back late mostly wants the latest. Never a message in flight.',
+    sentence: 'Which messages a full queue drops. Messages in flight are never dropped.',
   },
   queueQos0: {
     type: 'boolean',
     default: false,
     live: true,
-    sentence: 'Keeps QoS 0 messages for a session without connection too.',
+    sentence: 'Also queues QoS 0 messages for offline sessions.',
   },
 } as const satisfies SettingTable

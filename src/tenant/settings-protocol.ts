@@ -1,6 +1,6 @@
 import type { SettingTable } from './settings-table.ts'
 
-/** What of MQTT a tenant may use. */
+/** Tenant settings that enable MQTT versions and features, and limit topics. */
 export const PROTOCOL_SETTINGS = {
   mqtt31Enabled: { type: 'boolean', default: true, live: true, sentence: 'Accepts MQTT 3.1 clients.' },
   mqtt311Enabled: { type: 'boolean', default: true, live: true, sentence: 'Accepts MQTT 3.1.1 clients.' },
@@ -10,13 +10,13 @@ export const PROTOCOL_SETTINGS = {
     default: 2,
     choices: [0, 1, 2],
     live: true,
-    sentence: 'Highest QoS of a PUBLISH, and the highest that a subscription is granted.',
+    sentence: 'Highest QoS that clients may publish with, and that subscriptions are granted.',
   },
   retainEnabled: {
     type: 'boolean',
     default: true,
     live: true,
-    sentence: 'Keeps retained messages.',
+    sentence: 'Allows retained messages.',
   },
   wildcardSubscriptionEnabled: {
     type: 'boolean',
@@ -43,7 +43,7 @@ export const PROTOCOL_SETTINGS = {
     max: 1_000,
     unit: 'count',
     live: true,
-    sentence: 'Levels of a topic or filter; bounds the depth of the tree of filters, far above what names need.',
+    sentence: 'Maximum levels in a topic or filter. This limits the depth of the subscription tree.',
   },
   topicLevelBytesMax: {
     type: 'integer',
@@ -52,7 +52,7 @@ export const PROTOCOL_SETTINGS = {
     max: 65_535,
     unit: 'bytes',
     live: true,
-    sentence: 'Length of one level of a topic or filter; by default only the protocol bounds it.',
+    sentence: 'Maximum length of one level of a topic or filter. The default is the protocol limit.',
   },
   topicBytesMax: {
     type: 'integer',
@@ -61,13 +61,14 @@ export const PROTOCOL_SETTINGS = {
     max: 65_535,
     unit: 'bytes',
     live: true,
-    sentence: 'Length of a topic or filter; by default only the protocol bounds it.',
+    sentence: 'Maximum length of a topic or filter. The default is the protocol limit.',
   },
   payloadFormatValidation: {
     type: 'boolean',
     default: true,
     live: true,
-    sentence: 'Refuses a payload that claims to be UTF-8 and is not; costs nothing where a message makes no claim.',
+    sentence:
+      'Refuses a payload that is not valid UTF-8 although its Payload Format Indicator says so. Other messages are not checked.',
   },
   rejectControlCharacters: {
     type: 'boolean',

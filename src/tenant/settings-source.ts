@@ -4,39 +4,39 @@ import type { SettingsPlugin } from '../plugin/contract.ts'
 import type { Failure, PluginGuard } from '../plugin/guard.ts'
 import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
 
-/** Overrides by tenant, as the configuration gives them; `default` holds for every tenant that sets nothing else. */
+/** Overrides from the configuration, by tenant. The entry `default` applies to all tenants. */
 export type ConfiguredSettings = { readonly [tenant: string]: Partial<TenantSettings> }
 
 export interface SettingsSourceOptions {
   configured: ConfiguredSettings
   plugin: SettingsPlugin | null
-  /** Counts the plugin's answers, and tells of those that fail. */
+  /** Counts the calls to the plugin and reports its failures. */
   guard?: Pick<PluginGuard, 'note'>
   logger: Logger
-  /** Tenants without settings of their own that are remembered; the oldest one is forgotten first. */
+  /** Maximum number of tenants whose settings are cached. The oldest entry is evicted first. */
   tenantsMax?: number
 }
 
 /**
- * Who says a value, each with precedence over those before: the one place that decides. What is said of one tenant comes
- * before what is said of all, so that a default that is raised for everybody lifts no limit of a single tenant.
+ * The sources of a setting, from lowest to highest precedence. A value for one tenant overrides a value for all
+ * tenants, so raising a default never lifts the limit of a specific tenant.
  */
 export const SETTING_SOURCES = ['default', 'configured-for-all', 'set-for-all', 'configured', 'set', 'plugin'] as const
 export type SettingSource = (typeof SETTING_SOURCES)[number]
 
-/** What each source says; absent where it says nothing. */
+/** The overrides from each source. A source without any may be absent. */
 export type SettingLayers = { readonly [Source in SettingSource]?: Partial<TenantSettings> }
 
-/** Told of a tenant whose settings were replaced. */
+/** Called when the settings of a tenant change. */
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings) => void
 
 const TENANTS_MAX = 100_000
 
 /**
- * The settings of every tenant, put together in the order of {@link SETTING_SOURCES}.
+ * Resolves the settings of every tenant, by merging the sources in the order of {@link SETTING_SOURCES}.
  *
- * {@link of} is one lookup in a map. It gives the same object until a value changes, so that whoever computed
- * something from it needs only to compare the object.
+ * {@link of} is one map lookup. It returns the same object until a value changes, so callers can detect changes by
+ * comparing identity.
  */
 export class SettingsSource {
   readonly #options: SettingsSourceOptions
@@ -44,14 +44,14 @@ export class SettingsSource {
   readonly #byTenant = new Map<TenantId, TenantSettings>()
   readonly #listeners = new Set<SettingsListener>()
   #configured: ConfiguredSettings
-  /** What operators have set, by tenant, and for all of them. */
+  /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
   readonly #set = new Map<TenantId, Partial<TenantSettings>>()
   #setForAll: Partial<TenantSettings> = {}
-  /** Shared by all tenants that nobody gave anything. */
+  /** The settings object shared by all tenants without overrides. */
   #base: TenantSettings
   #pluginFailures = 0
-  /** Of a failure: whoever hears of it may ask for settings, and must not hear of it again and again. */
-  #telling = false
+  /** True while a plugin failure is being reported. Prevents recursion if an event listener reads settings. */
+  #reporting = false
   #cursor: MapIterator<TenantId> | null = null
 
   constructor(options: SettingsSourceOptions) {
@@ -61,43 +61,50 @@ export class SettingsSource {
     this.#base = this.#common()
   }
 
-  /** Answers of the plugin that were thrown or held an invalid value. */
+  /** The number of plugin calls that threw or returned an invalid value. */
   get pluginFailures(): number {
     return this.#pluginFailures
   }
 
   of(tenant: TenantId): TenantSettings {
-    return this.#byTenant.get(tenant) ?? this.#remember(tenant)
+    return this.#byTenant.get(tenant) ?? this.#load(tenant)
   }
 
-  /** Calls back when the settings of a tenant that was asked for change. The returned function ends it. */
+  /** Calls `listener` when the settings of a cached tenant change. Returns a function that unsubscribes. */
   onChange(listener: SettingsListener): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
   }
 
-  /** Replaces what the configuration gives. */
+  /** Replaces the overrides from the configuration. */
   configure(configured: ConfiguredSettings): void {
     this.#configured = configured
-    this.#renewBase()
+    this.#rebuildBase()
   }
 
-  /** Replaces what operators have set. @param tenant null: for all tenants @param settings null: nothing any more */
+  /**
+   * Replaces the overrides set through the API or CLI.
+   * @param tenant null for all tenants
+   * @param settings null to remove the overrides
+   */
   set(tenant: TenantId | null, settings: Partial<TenantSettings> | null): void {
     if (tenant === null) {
       this.#setForAll = settings ?? {}
-      return this.#renewBase()
+      return this.#rebuildBase()
     }
     if (settings === null) this.#set.delete(tenant)
     else this.#set.set(tenant, settings)
     if (this.#byTenant.has(tenant)) this.#refreshOne(tenant)
   }
 
-  /** Who says what of a tenant. @param tenant null: of all */
+  /**
+   * Returns a tenant's overrides by source.
+   * @param tenant null for the sources that apply to all tenants
+   */
   layers(tenant: TenantId | null): SettingLayers {
     const common: SettingLayers = {
       default: defaultSettings(),
-      'configured-for-all': given(this.#configured.default),
+      'configured-for-all': definedOnly(this.#configured.default),
       'set-for-all': this.#setForAll,
     }
     if (tenant === null) return common
@@ -106,12 +113,14 @@ export class SettingsSource {
     return { ...common, configured: this.#configuredOf(tenant), set: this.#set.get(tenant) ?? {}, plugin }
   }
 
-  /** Asks the plugin again for every remembered tenant; only an object with a changed value is replaced. */
+  /** Calls the plugin again for every cached tenant. A settings object is replaced only if a value changed. */
   refresh(): void {
     for (const tenant of this.#byTenant.keys()) this.#refreshOne(tenant)
   }
 
-  /** The same for the next `count` tenants, in turn: called often with few, it never holds up the event loop. */
+  /**
+   * Like {@link refresh}, but only for the next `count` tenants. Frequent small calls avoid blocking the event loop.
+   */
   refreshNext(count: number): void {
     if (this.#options.plugin === null) return
     for (let i = 0; i < count; i++) {
@@ -125,41 +134,44 @@ export class SettingsSource {
     }
   }
 
-  /** Tenants that the configuration or operators say something of. */
+  /** Returns the tenants that have overrides in the configuration or through the API. */
   named(): Set<string> {
     const configured = Object.keys(this.#configured).filter((tenant) => tenant !== DEFAULT_TENANT)
     return new Set([...configured, ...this.#set.keys()])
   }
 
-  /** Tenants that are remembered. */
+  /** The number of cached tenants. */
   get size(): number {
     return this.#byTenant.size
   }
 
-  #renewBase(): void {
+  #rebuildBase(): void {
     const before = this.#base
     const base = this.#common()
     if (!sameSettings(base, before)) this.#base = base
     for (const [tenant, settings] of this.#byTenant) {
-      // Most have nothing of their own: to compare each of a hundred thousand would hold up the event loop.
+      // Most tenants have no overrides. Merging and comparing 100,000 of them would block the event loop.
       if (settings !== before || this.#hasOwn(tenant)) this.#refreshOne(tenant)
       else if (this.#base !== before) this.#replace(tenant, this.#base)
     }
   }
 
-  /** Whether anybody may say something of this one tenant. */
+  /** True if any source may have overrides for this specific tenant. */
   #hasOwn(tenant: TenantId): boolean {
     return this.#options.plugin !== null || this.#set.has(tenant) || Object.hasOwn(this.#configured, tenant)
   }
 
   #common(): TenantSettings {
-    return joined(this.layers(null))
+    return mergeLayers(this.layers(null))
   }
 
-  /** `tenants.default` is of all tenants, not of the one that is called so. */
+  /**
+   * Returns a tenant's own configured overrides. `tenants.default` applies to all tenants, not just the one named
+   * `default`.
+   */
   #configuredOf(tenant: TenantId): Partial<TenantSettings> {
     const own = tenant !== DEFAULT_TENANT && Object.hasOwn(this.#configured, tenant) ? this.#configured[tenant] : {}
-    return given(own)
+    return definedOnly(own)
   }
 
   #refreshOne(tenant: TenantId): void {
@@ -175,7 +187,7 @@ export class SettingsSource {
     for (const listener of this.#listeners) listener(tenant, settings)
   }
 
-  #remember(tenant: TenantId): TenantSettings {
+  #load(tenant: TenantId): TenantSettings {
     if (this.#byTenant.size >= this.#tenantsMax) {
       const oldest = this.#byTenant.keys().next()
       if (!oldest.done) this.#byTenant.delete(oldest.value)
@@ -190,45 +202,51 @@ export class SettingsSource {
     const configured = this.#configuredOf(tenant)
     const set = this.#set.get(tenant)
     if (provided === null && set === undefined && Object.keys(configured).length === 0) return this.#base
-    return joined({ default: this.#base, configured, set: set ?? {}, plugin: provided ?? {} })
+    return mergeLayers({ default: this.#base, configured, set: set ?? {}, plugin: provided ?? {} })
   }
 
-  /** What the plugin overrides, without what is invalid. After a throw, a tenant keeps what it has. */
+  /** Returns the plugin's valid overrides, or 'failed' if it threw. The tenant then keeps its current settings. */
   #provided(tenant: TenantId): Partial<TenantSettings> | null | 'failed' {
     const { plugin, guard } = this.#options
     if (plugin === null) return null
     try {
       const overrides = plugin.provide(tenant) ?? null
       const parsed = overrides === null ? null : parseSettings(overrides)
-      if (parsed?.errors.length) this.#complain(tenant, 'shape', parsed.errors.join('; '))
+      if (parsed?.errors.length) this.#reportFailure(tenant, 'shape', parsed.errors.join('; '))
       else guard?.note('provide', { tenant, clientId: '' }, null)
       return parsed?.settings ?? null
     } catch (error) {
-      this.#complain(tenant, 'throw', error instanceof Error ? error.message : String(error))
+      this.#reportFailure(tenant, 'throw', error instanceof Error ? error.message : String(error))
       return 'failed'
     }
   }
 
-  /** One line for every power of two: a broken plugin is broken at every refresh. */
-  #complain(tenant: TenantId, reason: Failure, problem: string): void {
-    if (this.#telling) return
-    this.#telling = true
+  /**
+   * Reports a plugin failure. Logs only when the count is a power of two, because a broken plugin fails on every
+   * refresh.
+   */
+  #reportFailure(tenant: TenantId, reason: Failure, problem: string): void {
+    if (this.#reporting) return
+    this.#reporting = true
     this.#options.guard?.note('provide', { tenant, clientId: '' }, { reason, message: problem })
-    this.#telling = false
+    this.#reporting = false
     this.#pluginFailures++
     if ((this.#pluginFailures & (this.#pluginFailures - 1)) !== 0) return
     const count = this.#pluginFailures
-    this.#options.logger.warn({ tenant, problem, count }, 'The settings plugin gave no valid answer; it was ignored')
+    this.#options.logger.warn(
+      { tenant, problem, count },
+      'Settings plugin failed or returned an invalid value: ignoring it',
+    )
   }
 }
 
-/** The last one that says a value has the word. */
-function joined(layers: SettingLayers): TenantSettings {
+/** Merges the layers. The source with the highest precedence wins. */
+function mergeLayers(layers: SettingLayers): TenantSettings {
   return Object.assign({}, ...SETTING_SOURCES.map((source) => layers[source]))
 }
 
-/** Absent keys keep what they had: `{ a: undefined }` must not override. */
-function given(overrides: Partial<TenantSettings> | undefined): Partial<TenantSettings> {
+/** Removes undefined values, so that `{ a: undefined }` overrides nothing. */
+function definedOnly(overrides: Partial<TenantSettings> | undefined): Partial<TenantSettings> {
   if (overrides === undefined) return {}
   return Object.fromEntries(Object.entries(overrides).filter(([, value]) => value !== undefined))
 }

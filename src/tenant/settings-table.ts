@@ -1,6 +1,6 @@
 import type { BooleanOption, ChoiceOption, IntegerOption } from '../base/option.ts'
 
-/** Settings by name. Each has a value whatever anybody says, and every one is live. */
+/** A table of tenant settings by name. Every setting has a default and can change without a restart. */
 export interface SettingTable {
   readonly [name: string]: (BooleanOption | IntegerOption | ChoiceOption) & {
     readonly default: boolean | number | string

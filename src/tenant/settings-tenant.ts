@@ -2,7 +2,7 @@ import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
 
-/** What all clients of a tenant may use together, and what it is promised. */
+/** Tenant settings that apply to all clients together: totals, fan-out, shared subscriptions and durability. */
 export const TENANT_SETTINGS = {
   connectionsMax: {
     type: 'integer',
@@ -11,7 +11,7 @@ export const TENANT_SETTINGS = {
     max: 10_000_000,
     unit: 'count',
     live: true,
-    sentence: "Connections of the tenant at a time, on all nodes together; the default is a cluster's whole capacity.",
+    sentence: 'Maximum concurrent connections of the tenant across all nodes; 0 = none are accepted.',
   },
   retainTopicsMax: {
     type: 'integer',
@@ -20,7 +20,7 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Topics with a retained message.',
+    sentence: 'Maximum topics with a retained message.',
   },
   retainBytesMax: {
     type: 'integer',
@@ -29,7 +29,7 @@ export const TENANT_SETTINGS = {
     max: 1024 * GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'Bytes of all retained messages, topics included.',
+    sentence: 'Maximum total size of retained messages, including their topics.',
   },
   queueFanoutMax: {
     type: 'integer',
@@ -39,7 +39,7 @@ export const TENANT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'Queues of sessions that one message may go to; above, it goes to nobody and its publisher is told (0x97), or with QoS 0 just to no queue; 0 = any number.',
+      'Maximum session queues that one message may fan out to. Above it, a QoS 1 or 2 message is rejected (0x97) and a QoS 0 message is not queued; 0 = no limit.',
   },
   queueFanoutBytesMax: {
     type: 'integer',
@@ -48,7 +48,7 @@ export const TENANT_SETTINGS = {
     max: 1024 * GIB,
     unit: 'bytes',
     live: true,
-    sentence: 'The same by bytes: the payload times the queues; 0 = any number.',
+    sentence: 'Like queueFanoutMax, but limits the payload size times the number of queues; 0 = no limit.',
   },
   groupFanoutMax: {
     type: 'integer',
@@ -57,7 +57,7 @@ export const TENANT_SETTINGS = {
     max: 1_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Shared groups that one message may go to; above, as with queues; 0 = any number.',
+    sentence: 'Like queueFanoutMax, but limits the shared subscriptions that one message may fan out to; 0 = no limit.',
   },
   groupMembersMax: {
     type: 'integer',
@@ -66,7 +66,8 @@ export const TENANT_SETTINGS = {
     max: 100_000,
     unit: 'count',
     live: true,
-    sentence: 'Persistent sessions in one shared group, whose list is written with each message; 0 = any number.',
+    sentence:
+      'Maximum persistent sessions in one shared subscription. The member list is written with each message; 0 = no limit.',
   },
   groupSilenceSecondsMax: {
     type: 'integer',
@@ -76,7 +77,7 @@ export const TENANT_SETTINGS = {
     unit: 'seconds',
     live: true,
     sentence:
-      'How long a client in an ordered group ($oshare) may acknowledge nothing of what it has; then others get that, and what its publishers send, until it acknowledges something; 0 = any time.',
+      'How long a member of an ordered shared subscription ($oshare) may go without acknowledging anything. Its pending messages and its publishers then move to other members, until it acknowledges again; 0 = no limit.',
   },
   groupStrategy: {
     type: 'choice',
@@ -84,7 +85,7 @@ export const TENANT_SETTINGS = {
     choices: ['local', 'even'],
     live: true,
     sentence:
-      "Who of a shared group gets a message: clients on its publisher's node as long as they have room, the shortest way (local), or those of all nodes alike (even).",
+      "How a shared subscription picks a member: 'local' prefers members on the publisher's node while they have capacity, and 'even' treats all nodes alike.",
   },
   durability: {
     type: 'choice',
@@ -92,6 +93,6 @@ export const TENANT_SETTINGS = {
     choices: ['quorum-sync', 'quorum-mem', 'none'],
     live: true,
     sentence:
-      'When a publisher of QoS 1 or 2 is answered: when its message is on the disks of a majority (quorum-sync), when a majority has it in memory, so that it outlives one node and no power cut (quorum-mem), or as soon as it is handed over (none).',
+      "When a QoS 1 or 2 publish is acknowledged: 'quorum-sync' once a majority of replicas has it on disk; 'quorum-mem' once a majority has it in memory, which survives a node failure but not a power cut; 'none' without waiting for replication.",
   },
 } as const satisfies SettingTable

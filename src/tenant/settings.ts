@@ -6,12 +6,12 @@ import { PROTOCOL_SETTINGS } from './settings-protocol.ts'
 import { TENANT_SETTINGS } from './settings-tenant.ts'
 
 /**
- * What a tenant may set, with default, limits and reason. Every one is live: a change needs no restart, and what is
- * announced in CONNACK (MQTT 5.0 3.2.2.3), and the limits of its queue, hold for a client from its next CONNECT on.
+ * All tenant settings, with their defaults, ranges and descriptions. None needs a restart. Values announced in CONNACK
+ * (MQTT 5.0 3.2.2.3) and queue limits apply to a client from its next CONNECT.
  */
 export const SETTINGS = { ...PROTOCOL_SETTINGS, ...CLIENT_SETTINGS, ...TENANT_SETTINGS, ...QUOTA_SETTINGS } as const
 
-/** Values of one tenant; plain, stable shape, replaced as a whole when one changes. */
+/** The settings of one tenant. The object has a stable shape, and is replaced as a whole when a value changes. */
 export type TenantSettings = OptionValues<typeof SETTINGS>
 
 const NAMES = Object.keys(SETTINGS) as (keyof TenantSettings)[]
@@ -22,14 +22,14 @@ export function defaultSettings(): TenantSettings {
   return Object.fromEntries(entries) as unknown as TenantSettings
 }
 
-/** What is wrong with overrides of settings: one sentence for each; empty where all are valid. */
+/** Validates setting overrides. Returns one sentence per error. */
 export function validateSettings(overrides: Readonly<Record<string, unknown>>): string[] {
   return parseSettings(overrides).errors
 }
 
 /**
- * Reads overrides as a file, a plugin or the API gives them: text stands for any type, units are understood.
- * Invalid ones are left out and named in `errors`; undefined ones are absent.
+ * Parses overrides from a file, a plugin or the API. Any value may be given as a string, with a unit. Invalid values
+ * are omitted and reported in `errors`. Undefined values are skipped.
  */
 export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
   settings: Partial<TenantSettings>

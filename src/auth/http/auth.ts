@@ -20,58 +20,60 @@ import { ExpiringMap } from '../expiring-map.ts'
 import type { AuthHttpOptions } from './options.ts'
 import { readAnswer, readCheck } from './response.ts'
 
-const ANSWER_BYTES_MAX = 256 * 1024
+const RESPONSE_BYTES_MAX = 256 * 1024
 const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
 
-interface Remembered {
+interface CachedDecision {
   allowed: boolean
-  /** Until then nobody is asked again. */
+  /** Until this time, the decision is used without calling the webhook. */
   freshUntilMs: number
 }
 
 /**
- * `auth: http`: a webhook decides. It is asked once for a CONNECT and answers who the client is and what it may do, so
- * that no message asks it; only where it gives no permissions each topic is asked for, and remembered.
+ * Implements `auth: http`. The webhook is called once per CONNECT and returns the client's identity and permissions, so
+ * messages cause no requests. If it returns no permissions, `checkUrl` is called for each topic and the decision is
+ * cached.
  *
- * The guard counts and tells what fails and leaves a webhook alone that is down; what holds then, `whenDown` says.
+ * A {@link PluginGuard} reports failures and stops calling a webhook that is down. The `whenDown` option decides what
+ * happens to clients meanwhile.
  */
 export class HttpAuth implements AuthPlugin, MetricSource {
   readonly name = 'http'
-  /** Raised now and then, so that what connections remember of checks ends too. */
+  /** Incremented periodically, so that the decisions cached by connections expire too. */
   generation = 0
   readonly #options: AuthHttpOptions
   readonly #clock: Clock
   readonly #guard: PluginGuard
-  /** Of its own: however many topics a client has checked, others can log in. */
+  /** Topic checks have their own guard, so that a client with many of them cannot block logins. */
   readonly #checkGuard: PluginGuard
   readonly #connects: HttpClient
   readonly #checks: HttpClient | null
-  /** The last answers by an HMAC of what was asked, under a key that never leaves the process. */
-  readonly #answers: ExpiringMap<AuthResult>
-  readonly #checked: ExpiringMap<Remembered>
+  /** The latest CONNECT results, keyed by an HMAC of the request. The HMAC key never leaves the process. */
+  readonly #connectResults: ExpiringMap<AuthResult>
+  readonly #checked: ExpiringMap<CachedDecision>
   /** The status of each response whose `Retry-After` has not passed, by an HMAC of its caller. */
   readonly #postponed: ExpiringMap<number>
   readonly #key = randomBytes(32)
   #cancel: () => void = () => {}
 
-  /** @param guard with the deadline for an answer */
+  /** @param guard includes the timeout for a webhook call */
   constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
     const { clock, deadlineMs } = guard
     const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
-    const common = { clock, environment, headers, deadlineMs, connectionsMax, answerBytesMax: ANSWER_BYTES_MAX }
+    const common = { clock, environment, headers, deadlineMs, connectionsMax, answerBytesMax: RESPONSE_BYTES_MAX }
     this.#options = options
     this.#clock = clock
     this.#guard = new PluginGuard('webhook', guard)
     this.#checkGuard = new PluginGuard('webhook-checks', guard)
     this.#connects = new HttpClient({ ...common, url: url! })
     this.#checks = checkUrl === null ? null : new HttpClient({ ...common, url: checkUrl })
-    this.#answers = new ExpiringMap(rememberedMax)
+    this.#connectResults = new ExpiringMap(rememberedMax)
     this.#postponed = new ExpiringMap(rememberedMax)
     this.#checked = new ExpiringMap(rememberedMax)
   }
 
   async start(): Promise<void> {
-    if (this.#checks !== null) this.#age()
+    if (this.#checks !== null) this.#scheduleExpiry()
   }
 
   async stop(): Promise<void> {
@@ -89,17 +91,19 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       'connect',
       asker,
       async () => {
-        const answer = await this.#call(this.#connects, JSON.stringify(questionOf(request)), caller)
-        const checks = this.#checks === null ? null : (who: Who) => this.#permissionsOf(who, request.clientId)
+        const answer = await this.#call(this.#connects, JSON.stringify(connectRequestOf(request)), caller)
+        const checks =
+          this.#checks === null ? null : (who: ClientIdentity) => this.#permissionsOf(who, request.clientId)
         const now = this.#clock.now()
         const result = readAnswer(answer, request, now, checks)
-        if (key !== '') this.#answers.set(key, result, this.#clock.monotonic() + keptMs(result, rememberSeconds, now))
+        if (key !== '')
+          this.#connectResults.set(key, result, this.#clock.monotonic() + keptMs(result, rememberSeconds, now))
         return result
       },
       () => true,
       (_failure, error) => {
         const remembers = key !== '' && !(error instanceof UselessAnswer)
-        return (remembers ? this.#answers.get(key, this.#clock.monotonic()) : undefined) ?? UNAVAILABLE
+        return (remembers ? this.#connectResults.get(key, this.#clock.monotonic()) : undefined) ?? UNAVAILABLE
       },
     )
   }
@@ -107,8 +111,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   collect(sink: MetricSink): void {
     this.#guard.collect(sink)
     if (this.#checks !== null) this.#checkGuard.collect(sink)
-    const help = 'Answers of the webhook that are remembered.'
-    sink.gauge('flockmq_auth_remembered', help, this.#answers.size + this.#checked.size)
+    const help = 'Cached webhook responses.'
+    sink.gauge('flockmq_auth_remembered', help, this.#connectResults.size + this.#checked.size)
   }
 
   /**
@@ -119,14 +123,14 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
     const postponed = this.#postponed.size === 0 ? undefined : this.#postponed.get(keyOf(), this.#clock.monotonic())
     if (postponed !== undefined)
-      throw new RequestDeclined(`the webhook answered with status ${postponed}, and its Retry-After has not passed`)
+      throw new RequestDeclined(`the webhook returned status ${postponed}, and its Retry-After has not passed`)
     const answer = await client.call(body)
     if (answer.retryAfterMs > 0 && !isRedirect(answer.status))
       this.#postponed.set(keyOf(), answer.status, this.#clock.monotonic() + answer.retryAfterMs)
     return answer
   }
 
-  #permissionsOf(who: Who, clientId: string): Permissions {
+  #permissionsOf(who: ClientIdentity, clientId: string): Permissions {
     const ask = (action: string, topic: string, qos: QoS, retain: boolean) =>
       this.#check({
         action,
@@ -145,13 +149,13 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const decision = ask('subscribe', filter, qos, false)
         return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
       },
-      // Whoever was allowed to subscribe may receive what comes.
+      // A client that was allowed to subscribe may receive every matching message.
       receive: () => true,
     }
   }
 
   /** Null if the webhook gave no usable response and no earlier decision applies. */
-  #check(question: Question): PublishDecision | Promise<PublishDecision> {
+  #check(question: CheckRequest): PublishDecision | Promise<PublishDecision> {
     const { whenDown, allowedSeconds, deniedSeconds, rememberSeconds } = this.#options
     const text = JSON.stringify(question)
     const now = this.#clock.monotonic()
@@ -164,7 +168,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // Connections remember a grant for the other half of the time: see #age.
+        // Cached here for half of `allowedSeconds`. Connections cache it for the other half: see #scheduleExpiry.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs
@@ -179,14 +183,14 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     )
   }
 
-  #age(): void {
+  #scheduleExpiry(): void {
     this.#cancel = this.#clock.after(this.#options.allowedSeconds * 500, () => {
       this.generation++
-      this.#age()
+      this.#scheduleExpiry()
     })
   }
 
-  /** All that can prove who a client is; its address may change. */
+  /** The cache key covers everything that can identify the client. It excludes the address, which may change. */
   #keyOf({ clientId, username, password, certificate, listener, userProperties }: AuthRequest): string {
     return createHmac('sha256', this.#key)
       .update(JSON.stringify([clientId, username, certificate?.fingerprint ?? null, listener, userProperties]))
@@ -199,16 +203,16 @@ function toSubscribeDecision(decision: PublishDecision): SubscribeDecision {
   return decision ?? 0x88
 }
 
-/** No longer than the identity itself holds. */
+/** Returns how long to cache a result: `rememberSeconds`, but not beyond the expiry of the identity. */
 function keptMs(result: AuthResult, rememberSeconds: number, nowMs: number): number {
   const endsMs = result.result === 'accepted' ? (result.identity.expiresAtMs ?? null) : null
   return Math.min(rememberSeconds * 1000, endsMs === null ? Number.POSITIVE_INFINITY : endsMs - nowMs)
 }
 
-type Who = Omit<Identity, 'permissions'>
+type ClientIdentity = Omit<Identity, 'permissions'>
 
-/** What a check asks; a subscription's topic is its filter. */
-interface Question {
+/** The body of an authorization request. For a subscription, `topic` is the filter. */
+interface CheckRequest {
   action: string
   tenant: Identity['tenant']
   user: string
@@ -219,8 +223,8 @@ interface Question {
   retain: boolean
 }
 
-/** The CONNECT as JSON. A password that is no text comes as `passwordBase64`. */
-function questionOf({ password, ...request }: AuthRequest): object {
+/** Returns the body of an authentication request. A password that is not valid UTF-8 is sent as `passwordBase64`. */
+function connectRequestOf({ password, ...request }: AuthRequest): object {
   if (password === null || isUtf8(password)) {
     return { ...request, password: password === null ? null : Buffer.from(password).toString() }
   }

@@ -4,20 +4,22 @@ const URL_PATTERN = { pattern: '^https?://.+$', allowed: 'an http or https URL' 
 
 export const AUTH_HTTP_OPTIONS = {
   url: {
-    ...{ type: 'string', default: null, absent: 'nobody can log in' },
+    ...{ type: 'string', default: null, absent: 'required with plugins.auth: http' },
     ...URL_PATTERN,
-    sentence: 'Asked once for each CONNECT, by POST with JSON: who is it, and what may it do?',
+    sentence:
+      'Authentication webhook URL. It gets a JSON POST for each CONNECT, and returns the identity and permissions.',
   },
   checkUrl: {
-    ...{ type: 'string', default: null, absent: 'the answer to the CONNECT says all' },
+    ...{ type: 'string', default: null, absent: 'the CONNECT response must contain the permissions' },
     ...URL_PATTERN,
-    sentence: 'Asked for each topic and filter of clients whose answer held no permissions.',
+    sentence:
+      'Authorization webhook URL. It is called for each topic and filter if the CONNECT response had no permissions.',
   },
   headers: {
     type: 'list',
     secret: true,
     default: [],
-    sentence: "Headers of every call, such as 'Authorization: Bearer ...'.",
+    sentence: "Headers sent with every request, such as 'Authorization: Bearer ...'.",
   },
   callsMax: {
     type: 'integer',
@@ -25,7 +27,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 10_000,
     unit: 'count',
-    sentence: 'Calls at a time to each URL; the others wait, within plugins.deadlineMs.',
+    sentence: 'Maximum concurrent requests to each URL. Further requests wait, for at most plugins.deadlineMs.',
   },
   allowedSeconds: {
     type: 'integer',
@@ -33,7 +35,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 2,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'How long a check that allowed something holds; what is withdrawn ends within this time.',
+    sentence: 'How long an allow decision from checkUrl is cached. A revoked permission takes effect within this time.',
   },
   deniedSeconds: {
     type: 'integer',
@@ -41,7 +43,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 86_400,
     unit: 'seconds',
-    sentence: 'How long a check that denied something holds.',
+    sentence: 'How long a deny decision from checkUrl is cached.',
   },
   rememberedMax: {
     type: 'integer',
@@ -49,14 +51,14 @@ export const AUTH_HTTP_OPTIONS = {
     min: 100,
     max: 10_000_000,
     unit: 'count',
-    sentence: 'Answers that are remembered, of clients and of checks; the least recently used one is forgotten first.',
+    sentence: 'Maximum entries in each cache of webhook responses. The least recently used entry is evicted first.',
   },
   whenDown: {
     type: 'choice',
     default: 'refuse',
     choices: ['refuse', 'remember'],
     sentence:
-      "Without an answer 'refuse' refuses; 'remember' takes the last one to the same question, for one with the same password.",
+      "What to do while the webhook is down: 'refuse' the request, or 'remember' and reuse the last response to the same request with the same password.",
   },
   rememberSeconds: {
     type: 'integer',
@@ -64,7 +66,7 @@ export const AUTH_HTTP_OPTIONS = {
     min: 1,
     max: 2_592_000,
     unit: 'seconds',
-    sentence: "How old such an answer may be with 'remember'.",
+    sentence: 'Maximum age of a cached response that is reused under whenDown: remember.',
   },
 } as const satisfies OptionTable
 

@@ -7,8 +7,10 @@ import { isReasonCode } from '../guard.ts'
 import { isTenantName } from '../identity.ts'
 import { readGrant } from '../permissions-parser.ts'
 
-/** What the webhook answers to a CONNECT, as JSON: these keys and no others, so that a misspelt one widens nothing. */
-interface Answer {
+/**
+ * The webhook's JSON response to a CONNECT. Unknown keys are rejected, so that a typo cannot widen a client's rights.
+ */
+interface ConnectResponse {
   result: 'accepted' | 'refused'
   tenant?: string
   user?: string
@@ -19,14 +21,14 @@ interface Answer {
   reason?: string
 }
 
-const KEYS: ReadonlySet<string> = new Set<keyof Answer>([
+const KEYS: ReadonlySet<string> = new Set<keyof ConnectResponse>([
   ...(['result', 'tenant', 'user', 'attributes', 'permissions', 'expiresInSeconds', 'reasonCode', 'reason'] as const),
 ])
 
 /**
- * The result that an answer means for one client. Throws where it means nothing.
+ * Converts the webhook's response to a CONNECT into an {@link AuthResult}. Throws if the response is invalid.
  *
- * @param checks what holds where the answer gives no permissions; null = it must give them
+ * @param checks creates the permissions if the response has none; null if the response must have them
  */
 export function readAnswer(
   { status, outcome, body }: HttpAnswer,
@@ -41,55 +43,58 @@ export function readAnswer(
   if (answer.result === 'refused') {
     const { reasonCode = 0x87, reason = 'not authorized' } = answer
     if (!isReasonCode(reasonCode))
-      throw new UselessAnswer('the answer has a "reasonCode" that is none of MQTT 5, from 128 on')
+      throw new UselessAnswer('"reasonCode" in the response must be an MQTT 5 reason code of 128 or more')
     return { result: 'refused', reasonCode, reason }
   }
-  if (answer.result !== 'accepted') throw new UselessAnswer('the answer needs "result": "accepted" or "refused"')
+  if (answer.result !== 'accepted') throw new UselessAnswer('the response must have "result": "accepted" or "refused"')
   const { tenant = DEFAULT_TENANT, user = request.username ?? '', attributes = {}, expiresInSeconds } = answer
-  if (!isTenantName(tenant)) throw new UselessAnswer('the answer has a "tenant" that is no tenant name')
+  if (!isTenantName(tenant)) throw new UselessAnswer('"tenant" in the response is not a valid tenant name')
   if (typeof attributes !== 'object' || attributes === null) {
-    throw new UselessAnswer('the answer has "attributes" that are no object')
+    throw new UselessAnswer('"attributes" in the response is not an object')
   }
   if (expiresInSeconds !== undefined && !Number.isSafeInteger(Math.round(expiresInSeconds))) {
-    throw new UselessAnswer('the answer has "expiresInSeconds" that are no number')
+    throw new UselessAnswer('"expiresInSeconds" in the response is not a number')
   }
   const expiresAtMs = expiresInSeconds === undefined ? null : nowMs + expiresInSeconds * 1000
   const who = { tenant: tenant as TenantId, user, attributes, expiresAtMs }
   if (answer.permissions === undefined) {
     if (checks === null)
-      throw new UselessAnswer('the answer needs "permissions", rules or "all", as there is no checkUrl')
+      throw new UselessAnswer('the response must have "permissions" (rules or "all"), because no checkUrl is set')
     return { result: 'accepted', identity: { ...who, permissions: checks(who) } }
   }
   const permissions = readGrant(answer.permissions, { tenant, user, clientId: request.clientId })
-  if (typeof permissions === 'string') throw new UselessAnswer(`the permissions of the answer ${permissions}`)
+  if (typeof permissions === 'string') throw new UselessAnswer(`the permissions in the response ${permissions}`)
   return { result: 'accepted', identity: { ...who, permissions } }
 }
 
-/** The answer to a check: `{ "allowed": true }`, or a status 403. Throws where it is neither. */
+/**
+ * Parses the response to an authorization request: `{ "allowed": boolean }`, or status 403. Throws on anything else.
+ */
 export function readCheck({ status, outcome, body }: HttpAnswer): boolean {
   if (status === 403) return false
   if (outcome !== 'ok') throw otherStatus(status, outcome)
   const { allowed } = objectOf(body)
-  if (typeof allowed !== 'boolean') throw new UselessAnswer('the answer to a check needs "allowed": true or false')
+  if (typeof allowed !== 'boolean')
+    throw new UselessAnswer('the response from checkUrl must have "allowed": true or false')
   return allowed
 }
 
 /** Only 502, 503 and 504 say that the service is down. Any other status may be about this one request. */
 function otherStatus(status: number, outcome: HttpAnswer['outcome']): Error {
-  const message = `the webhook answered with ${describeStatus(status)}`
+  const message = `the webhook returned ${describeStatus(status)}`
   if (status >= 502 && status <= 504) return new Error(message)
   return outcome === 'rejected' || isRedirect(status) ? new UselessAnswer(message) : new RequestDeclined(message)
 }
 
-function parse(body: string): Answer {
+function parse(body: string): ConnectResponse {
   const answer = objectOf(body)
   const unknown = Object.keys(answer).find((key) => !KEYS.has(key))
-  if (unknown !== undefined) throw new UselessAnswer(`the answer has an unknown key ${JSON.stringify(unknown)}`)
+  if (unknown !== undefined) throw new UselessAnswer(`the response has an unknown key ${JSON.stringify(unknown)}`)
   for (const key of ['tenant', 'user', 'reason']) {
     if (answer[key] !== undefined && typeof answer[key] !== 'string')
-      throw new UselessAnswer(`the answer has a "${key}" that is no text`)
+      throw new UselessAnswer(`"${key}" in the response is not a string`)
   }
-  return answer as unknown as Answer
+  return answer as unknown as ConnectResponse
 }
 
 function objectOf(body: string): Record<string, unknown> {
@@ -97,9 +102,9 @@ function objectOf(body: string): Record<string, unknown> {
   try {
     value = JSON.parse(body)
   } catch {
-    // The text is not told: it may hold a secret.
-    throw new UselessAnswer('the answer is no JSON')
+    // The body is left out of the error, because it may contain a secret.
+    throw new UselessAnswer('the response is not valid JSON')
   }
-  if (typeof value !== 'object' || value === null) throw new UselessAnswer('the answer is no JSON object')
+  if (typeof value !== 'object' || value === null) throw new UselessAnswer('the response is not a JSON object')
   return value as Record<string, unknown>
 }

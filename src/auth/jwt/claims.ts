@@ -6,16 +6,17 @@ import { ALL_PERMISSIONS } from '../none.ts'
 import { readGrant } from '../permissions-parser.ts'
 import type { JwtOptions } from './options.ts'
 
-/** Who a token says that a client is, once its signature and times are found right. */
+/** Builds a client's identity from the claims of a token whose signature and validity period are already verified. */
 export function readIdentity(payload: JWTPayload, clientId: string, options: JwtOptions): AuthResult {
   const text = (claim: string): string | null => {
     const value = claimOf(payload, claim)
     return typeof value === 'string' || typeof value === 'number' ? String(value) : null
   }
   const tenant = options.tenantClaim === null ? DEFAULT_TENANT : text(options.tenantClaim)
-  if (tenant === null || !isTenantName(tenant)) return refused(`the token names no tenant in "${options.tenantClaim}"`)
+  if (tenant === null || !isTenantName(tenant))
+    return refused(`the token has no valid tenant in claim "${options.tenantClaim}"`)
   const user = text(options.userClaim)
-  if (user === null) return refused(`the token names no user in "${options.userClaim}"`)
+  if (user === null) return refused(`the token has no user in claim "${options.userClaim}"`)
   if (options.clientIdClaim !== null && text(options.clientIdClaim) !== clientId) {
     return refused('the token is for another client id')
   }
@@ -23,7 +24,7 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
     options.permissionsClaim === null
       ? ALL_PERMISSIONS
       : readGrant(claimOf(payload, options.permissionsClaim) ?? {}, { tenant, user, clientId })
-  if (typeof permissions === 'string') return refused(`the permissions of the token ${permissions}`)
+  if (typeof permissions === 'string') return refused(`the permissions in the token ${permissions}`)
   const attributes: Record<string, string> = {}
   for (const claim of options.attributeClaims) {
     const value = claimOf(payload, claim)
@@ -33,7 +34,10 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
   return { result: 'accepted', identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs } }
 }
 
-/** The claim of that name, which may hold dots as in a URL; else `a.b` is b inside of a. */
+/**
+ * Returns the claim with this exact name, which may be a URL with dots. Otherwise reads `a.b` as a path into nested
+ * claims.
+ */
 function claimOf(payload: JWTPayload, name: string): unknown {
   if (Object.hasOwn(payload, name)) return payload[name]
   let value: unknown = payload

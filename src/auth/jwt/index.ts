@@ -22,24 +22,25 @@ import type { JwtOptions } from './options.ts'
 export interface JwtContext {
   clock: Clock
   logger: Logger
-  /** Relative paths are taken from here. */
+  /** The directory against which relative paths are resolved. */
   folder: string
   http?: HttpEnvironment | undefined
 }
 
 interface Verified {
   payload: JWTPayload
-  /** That made the signature. */
+  /** The key that verified the signature. */
   key: Key
 }
 
-/** Within the host's deadline for an answer, see `node/plugins.ts`. */
+/** Shorter than the default timeout for plugin calls; see `node/plugins.ts`. */
 const FETCH_MS_MAX = 3_000
 const KEY_SET_BYTES_MAX = 1024 * 1024
 
 /**
- * `auth: jwt`: clients show a token that somebody else signed (RFC 7519). It says who they are, what they may do, and
- * until when: a connection ends with its token, unless the client shows a new one before (MQTT 5.0 4.12.1).
+ * Implements `auth: jwt`. Clients present a signed token (RFC 7519) with their identity, permissions and expiry time.
+ * The connection is closed when the token expires, unless the client re-authenticates with a new one first (MQTT 5.0
+ * 4.12.1).
  */
 export class JwtAuth implements AuthPlugin, MetricSource {
   readonly name = 'jwt'
@@ -51,7 +52,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   #accepted = 0
   #refused = 0
 
-  /** `options` must be right: see `checkJwtOptions`. */
+  /** `options` must have passed `checkJwtOptions`. */
   constructor(options: JwtOptions, context: JwtContext) {
     const { clock, logger, folder } = context
     this.#options = options
@@ -74,7 +75,9 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     else this.#keys = secretKey(options.secret!)
   }
 
-  /** A secret is an option: it holds until the next start. */
+  /**
+   * Changes when a signing key is revoked. A shared secret is configuration, so it cannot be revoked without a restart.
+   */
   get generation(): number {
     return this.#signers.generation
   }
@@ -82,7 +85,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   async start(): Promise<void> {
     const { audience, jwks } = this.#options
     if (audience.length === 0 && jwks !== null) {
-      const message = 'Tokens that were made for other services are taken too: set plugins.authJwt.audience'
+      const message =
+        'JWT audience is not checked, so tokens issued for other services are accepted: set plugins.authJwt.audience'
       this.#context.logger.warn({ jwks: new URL(jwks).origin }, message)
     }
     await this.#keys.start()
@@ -96,27 +100,31 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const { username, password } = request
     const token = this.#options.tokenFrom === 'username' ? username : password && Buffer.from(password).toString()
-    return token ? this.#judge(token, request) : refused('a token is needed')
+    return token ? this.#authenticateToken(token, request) : refused('a token is required')
   }
 
-  /** The data of the first AUTH is the token: there is nothing more to exchange. */
+  /** The authentication data is the token, so the exchange has a single step. */
   async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
     const { method, data } = request
     if (method !== this.#options.method) {
-      return { result: 'refused', reasonCode: 0x8c, reason: `the method must be "${this.#options.method}"` }
+      return {
+        result: 'refused',
+        reasonCode: 0x8c,
+        reason: `the authentication method must be "${this.#options.method}"`,
+      }
     }
-    if (data === null) return refused('a token is needed, as authentication data')
-    const result = await this.#judge(Buffer.from(data).toString(), request)
+    if (data === null) return refused('a token is required as the authentication data')
+    const result = await this.#authenticateToken(Buffer.from(data).toString(), request)
     return result.result === 'accepted' ? { ...result, data: null } : result
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Tokens that clients showed.'
+    const help = 'JWTs presented by clients, by result.'
     sink.counter('flockmq_auth_tokens_total', help, this.#accepted, { result: 'accepted' })
     sink.counter('flockmq_auth_tokens_total', help, this.#refused, { result: 'refused' })
   }
 
-  async #judge(token: string, request: AuthRequest): Promise<AuthResult> {
+  async #authenticateToken(token: string, request: AuthRequest): Promise<AuthResult> {
     const verified = await this.#verify(token)
     const result =
       typeof verified === 'string' ? refused(verified) : readIdentity(verified.payload, request.clientId, this.#options)
@@ -131,7 +139,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     return { ...result, identity: { ...result.identity, permissions } }
   }
 
-  /** What the token says, or why it is not believed. */
+  /** Returns the verified token, or the reason for rejecting it. */
   async #verify(token: string): Promise<Verified | string> {
     const { algorithms, issuer, audience, clockToleranceSeconds, expiryRequired } = this.#options
     const options = {
@@ -144,7 +152,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     }
     try {
       const header = decodeProtectedHeader(token) as JWTHeaderParameters
-      if (!algorithms.includes(header.alg)) return 'the token is signed in a way that is not taken'
+      if (!algorithms.includes(header.alg)) return 'the token uses a signature algorithm that is not allowed'
       for (const key of await this.#keys.keysFor(header)) {
         try {
           return { payload: (await jwtVerify(token, key, options)).payload, key }
@@ -155,9 +163,9 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       return 'the token is not signed by a known key'
     } catch (error) {
       if (error instanceof errors.JWTExpired) return 'the token has expired'
-      if (error instanceof errors.JWTClaimValidationFailed) return `the token is refused for its "${error.claim}"`
-      // What is no token at all throws a TypeError.
-      if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token cannot be read'
+      if (error instanceof errors.JWTClaimValidationFailed) return `the token has an invalid "${error.claim}" claim`
+      // Input that is not a JWT at all causes a TypeError.
+      if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
       // An unusable key affects only the tokens that name it, so it must not open the circuit breaker.
       throw new UselessAnswer((error as Error).message, { cause: error })
@@ -170,7 +178,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       const { status, outcome, body, retryAfterMs } = await client.call(null)
       if (outcome === 'ok') return body
       keys.postpone(retryAfterMs)
-      throw new BrokerError('UNAVAILABLE', `The key set's server answered with ${describeStatus(status)}`)
+      throw new BrokerError('UNAVAILABLE', `The JWKS endpoint returned ${describeStatus(status)}`)
     }
     const { clock, logger } = this.#context
     const keys = new RemoteKeys({

@@ -9,22 +9,23 @@ import { type Key, KeySet, type KeySource } from './keys.ts'
 export interface RemoteKeysOptions {
   clock: Clock
   logger: Logger
-  /** Told of each set that was fetched. */
+  /** Notified of every key set that is fetched. */
   signers: Signers
-  /** Gives the text of the key set. */
+  /** Fetches the key set as text. */
   fetch: () => Promise<string>
   /** Age at which the set is fetched again in the background. */
   refreshMs: number
-  /** Age at which a set is trusted no more. */
+  /** Age at which a cached set is no longer trusted. */
   staleMsMax: number
 }
 
-/** Fetches begin at least so far apart, whatever key ids clients think of. */
+/** Minimum interval between fetches, so that clients cannot cause a flood of them with invented key ids. */
 const PAUSE_MS = 5_000
 
 /**
- * A key set that somebody else publishes. While it is fetched again the old one serves, also where that fails, up to a
- * bound; an unknown key id, as after a rotation, waits for a new one. One fetch at a time, and few of them.
+ * A key set from a JWKS endpoint. The cached set is used during a refresh, and after a failed one for up to
+ * `staleMsMax`. A token with an unknown key id, as after a key rotation, waits for a new fetch. Fetches are rate
+ * limited and never overlap.
  */
 export class RemoteKeys implements KeySource {
   readonly #options: RemoteKeysOptions
@@ -43,7 +44,7 @@ export class RemoteKeys implements KeySource {
     this.#options = options
   }
 
-  /** Whoever publishes the keys may start after the broker: then clients wait for them, not the broker. */
+  /** Succeeds even if the first fetch fails, because the issuer may start after the broker. */
   async start(): Promise<void> {
     await this.#fetch()
     this.#fetchLater()
@@ -65,7 +66,7 @@ export class RemoteKeys implements KeySource {
     if (this.#keys === null || ageMs >= staleMsMax) await this.#fetch()
     else if (ageMs >= refreshMs) void this.#fetch()
     if (this.#keys === null || clock.monotonic() - this.#fetchedMs >= staleMsMax) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot check a token: the keys of its signature cannot be fetched')
+      throw new BrokerError('UNAVAILABLE', 'Cannot verify the token: the key set cannot be fetched')
     }
     const known = await this.#keys.keysFor(header)
     if (known.length > 0) return known
@@ -73,12 +74,15 @@ export class RemoteKeys implements KeySource {
     const fetched = await this.#keys.keysFor(header)
     // The key may be a new one that could not be fetched. This error does not open the circuit breaker for other clients.
     if (fetched.length === 0 && this.#lastFetchFailed) {
-      throw new UselessAnswer('Cannot check a token: its key is unknown, and the key set cannot be fetched')
+      throw new UselessAnswer('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
     }
     return fetched
   }
 
-  /** Also where no client comes: those that are connected may have come with a key that is gone. */
+  /**
+   * Schedules the next refresh. It runs even without logins, because the key of a connected client may have been
+   * removed.
+   */
   #fetchLater(): void {
     if (this.#stopped) return
     const { clock, refreshMs, signers } = this.#options
@@ -86,7 +90,7 @@ export class RemoteKeys implements KeySource {
     this.#cancel = clock.after(delayMs, () => void this.#fetch().then(() => this.#fetchLater()))
   }
 
-  /** Never rejects; at once where the last try is not long ago. */
+  /** Fetches the key set, unless the last attempt was too recent. Never rejects. */
   #fetch(): Promise<void> {
     const now = this.#options.clock.monotonic()
     if (this.#fetching !== null) return this.#fetching
@@ -110,7 +114,7 @@ export class RemoteKeys implements KeySource {
       this.failuresTotal++
       this.#lastFetchFailed = true
       const problem = error instanceof Error ? error.message : String(error)
-      logger.warn({ problem, old: this.#keys !== null }, 'Cannot fetch the keys of tokens; it will be tried again')
+      logger.warn({ problem, old: this.#keys !== null }, 'Cannot fetch the JWT key set: retrying')
     }
   }
 }

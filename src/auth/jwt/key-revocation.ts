@@ -4,23 +4,27 @@ import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Permissions } from '../../plugin/contract.ts'
 
-/** A key that has signed tokens of clients here. */
+/** A key that signed the token of a client on this node. */
 export interface Signer {
-  /** As of the first look that did not find it, with none since that did; null = it is there. */
+  /** When the key was first found missing from the key set; null while it is present. */
   missingSinceMs: number | null
-  /** For good: its tokens are worth nothing any more. */
+  /** True once the key is revoked. Its tokens are then permanently invalid. */
   isGone: boolean
 }
 
-/** Whoever publishes keys may answer nonsense for a moment, and a file may be half written. */
+/**
+ * How long a key must be missing before it is revoked. A JWKS endpoint may briefly return a wrong set, and a file may
+ * be half written.
+ */
 export const GONE_MS = 60_000
 
 /**
- * The keys of clients that are connected. One that leaked is taken out of the set: when no look at the set has found it for
- * {@link GONE_MS}, whoever came with it is let in no more. A look that fails says nothing.
+ * Tracks the keys that signed the tokens of connected clients. Issuers remove a leaked key from their key set. Once a
+ * key has been missing for {@link GONE_MS}, it is revoked and its clients are disconnected. A failed fetch does not
+ * count as missing.
  */
 export class Signers {
-  /** Raised when a key is gone. */
+  /** Incremented when a key is revoked. */
   generation = 0
   readonly #clock: Clock
   readonly #logger: Logger
@@ -31,7 +35,7 @@ export class Signers {
     this.#logger = logger
   }
 
-  /** Some may soon be gone: it is worth another look. */
+  /** True if a key is missing but not yet revoked, so that the key set should be checked again soon. */
   get areMissing(): boolean {
     for (const { missingSinceMs } of this.#signers.values()) if (missingSinceMs !== null) return true
     return false
@@ -44,7 +48,7 @@ export class Signers {
     return signer
   }
 
-  /** @param keys the set as it was found just now */
+  /** Compares the tracked keys with a freshly loaded key set, and revokes those that have been missing for too long. */
   look(keys: readonly JsonWebKey[]): void {
     if (this.#signers.size === 0) return
     const now = this.#clock.monotonic()
@@ -55,12 +59,12 @@ export class Signers {
       signer.isGone = true
       this.#signers.delete(id)
       this.generation++
-      this.#logger.warn({}, 'A key of tokens is gone: clients that came with it are disconnected')
+      this.#logger.warn({}, 'JWT signing key was removed: disconnecting the clients that used it')
     }
   }
 }
 
-/** The same permissions, as long as the key of the token is there. */
+/** Wraps permissions so that they are revoked together with the token's signing key. */
 export function signedBy(signer: Signer, permissions: Permissions): Permissions {
   return {
     ...permissions,
@@ -71,7 +75,7 @@ export function signedBy(signer: Signer, permissions: Permissions): Permissions 
   }
 }
 
-/** Null: it is none that signs tokens here. */
+/** Returns the key's id, or null if it is not a usable public key. */
 function readId(key: JsonWebKey): string | null {
   try {
     return idOf(createPublicKey({ key, format: 'jwk' }))

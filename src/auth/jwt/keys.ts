@@ -11,36 +11,36 @@ import type { Signers } from './key-revocation.ts'
 
 export type Key = CryptoKey | Uint8Array
 
-/** Where the keys of signatures come from. */
+/** A source of keys for verifying token signatures. */
 export interface KeySource {
   start(): Promise<void>
   stop(): void
-  /** The keys that may have made a signature, mostly one. Throws UNAVAILABLE where that cannot be told now. */
+  /** Returns the keys that may have signed a token, usually one. Throws UNAVAILABLE if the keys cannot be loaded. */
   keysFor(header: JWTHeaderParameters): Promise<readonly Key[]>
 }
 
 const POLL_MS = 5_000
 
-/** One secret, which whoever signs shares. */
+/** A key source with a single secret that is shared with the issuer. */
 export function secretKey(secret: string): KeySource {
   const keys = [Buffer.from(secret)]
   return { start: async () => {}, stop: () => {}, keysFor: async () => keys }
 }
 
-/** A set of public keys in a form that answers by a token's header. */
+/** A set of public keys that can be searched by a token's header. */
 export class KeySet {
   readonly keys: readonly JsonWebKey[]
   readonly #find: ReturnType<typeof createLocalJWKSet>
   readonly #named: boolean
 
-  /** @param named false where the keys have no ids: then a token's id says nothing about them */
+  /** @param named false if the keys have no ids, in which case a token's `kid` is ignored */
   constructor(keys: JSONWebKeySet, named: boolean) {
     this.#find = createLocalJWKSet(keys)
     this.keys = keys.keys as JsonWebKey[]
     this.#named = named
   }
 
-  /** Empty where no key fits. */
+  /** Returns the keys that match the header, if any. */
   async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
     const { kid: _, ...unnamed } = header
     try {
@@ -55,14 +55,14 @@ export class KeySet {
   }
 }
 
-/** Reads a key set (JSON), or public keys and certificates (PEM), of which there may be several. */
+/** Parses a key set (JSON), or one or more public keys and certificates (PEM). */
 export function parseKeys(text: string): KeySet {
   if (text.trimStart().startsWith('{')) return new KeySet(parseJson(text) as JSONWebKeySet, true)
   const blocks = text.match(/-----BEGIN ([A-Z ]+)-----[^-]+-----END \1-----/g) ?? []
-  if (blocks.length === 0) throw new Error('it holds neither PEM nor a key set')
+  if (blocks.length === 0) throw new Error('it contains neither PEM blocks nor a JSON key set')
   const keys = blocks.map((block) => {
-    // A private key would be taken too, and has no business here.
-    if (block.includes('PRIVATE')) throw new Error('it holds a private key; give the broker the public one')
+    // createPublicKey() would accept a private key, but the broker should not have one.
+    if (block.includes('PRIVATE')) throw new Error('it contains a private key; use the public key instead')
     return createPublicKey(block).export({ format: 'jwk' }) as JsonWebKey
   })
   return new KeySet({ keys } as JSONWebKeySet, false)
@@ -77,7 +77,7 @@ function parseJson(text: string): unknown {
   }
 }
 
-/** Keys of a file that may be replaced while the broker runs; one that cannot be read changes nothing. */
+/** Keys from a file that is reloaded when it changes. If a reload fails, the previous keys stay in use. */
 export class FileKeys implements KeySource {
   readonly #path: string
   readonly #clock: Clock
@@ -94,7 +94,7 @@ export class FileKeys implements KeySource {
     this.#logger = logger
   }
 
-  /** Throws CONFIG_INVALID where the file is missing or wrong. */
+  /** Throws CONFIG_INVALID if the file is missing or invalid. */
   async start(): Promise<void> {
     await this.#read()
     await warnAboutFileMounts([this.#path], this.#logger)
@@ -127,10 +127,10 @@ export class FileKeys implements KeySource {
   async #readChanged(): Promise<void> {
     try {
       await this.#read()
-      this.#logger.info({ path: this.#path }, 'Keys of tokens were read again')
+      this.#logger.info({ path: this.#path }, 'JWT keys reloaded')
     } catch (error) {
       const problem = error instanceof Error ? error.message : String(error)
-      this.#logger.error({ problem }, 'Changed keys of tokens cannot be used; the old ones stay')
+      this.#logger.error({ problem }, 'Cannot reload JWT keys: keeping the previous keys')
     }
   }
 }

@@ -1,6 +1,6 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
 
-/** Signatures with a key pair, then those with a shared secret. */
+/** The asymmetric algorithms, followed by those that use a shared secret. */
 const ALGORITHMS = [
   ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA'],
   ...['HS256', 'HS384', 'HS512'],
@@ -13,32 +13,32 @@ export const JWT_OPTIONS = {
     absent: 'keys come from keyFile or secret',
     pattern: '^https?://.+$',
     allowed: 'an http or https URL',
-    sentence: 'URL of the key set (JWKS) of whoever signs the tokens.',
+    sentence: "URL of the token issuer's key set (JWKS).",
   },
   keyFile: {
     type: 'string',
     path: true,
     default: null,
     absent: 'keys come from jwks or secret',
-    sentence: 'File of public keys or certificates (PEM) or of a key set (JSON); read again when it changes.',
+    sentence: 'File with public keys or certificates (PEM), or with a key set (JSON). It is reloaded when it changes.',
   },
   secret: {
     type: 'secret',
     default: null,
     absent: 'keys come from jwks or keyFile',
-    sentence: 'What signer and broker share, at least 32 bytes; for the algorithms HS256, HS384 and HS512.',
+    sentence: 'Shared secret of at least 32 bytes, for the algorithms HS256, HS384 and HS512.',
   },
   algorithms: {
     type: 'list',
     default: ['RS256', 'ES256', 'EdDSA'],
     choices: ALGORITHMS,
-    sentence: 'Signatures that are taken.',
+    sentence: 'Accepted signature algorithms.',
   },
-  issuer: { type: 'list', default: [], sentence: 'Who may have made the token (iss); an empty list takes any.' },
+  issuer: { type: 'list', default: [], sentence: 'Accepted issuers (iss claim). An empty list accepts any.' },
   audience: {
     type: 'list',
     default: [],
-    sentence: 'For whom it must be made (aud), one of them; an empty list also takes tokens made for other services.',
+    sentence: 'Accepted audiences (aud claim). An empty list also accepts tokens issued for other services.',
   },
   clockToleranceSeconds: {
     type: 'integer',
@@ -46,43 +46,47 @@ export const JWT_OPTIONS = {
     min: 0,
     max: 300,
     unit: 'seconds',
-    sentence: "How far the signer's clock may be off.",
+    sentence: 'Tolerated clock skew between the token issuer and the broker.',
   },
   expiryRequired: {
     type: 'boolean',
     default: true,
-    sentence: 'Refuses tokens that never expire (without exp). A connection ends when its token does.',
+    sentence: 'Refuses tokens without an exp claim. A connection is closed when its token expires.',
   },
   tokenFrom: {
     type: 'choice',
     default: 'password',
     choices: ['password', 'username'],
-    sentence: 'The field of CONNECT that holds the token.',
+    sentence: 'The CONNECT field that contains the token.',
   },
   method: {
     type: 'string',
     default: 'jwt',
-    sentence: 'Name of the MQTT 5 authentication method whose data is a token; with it a client renews its token.',
+    sentence: 'Name of the MQTT 5 authentication method that carries a token. Clients use it to renew their token.',
   },
   tenantClaim: {
     type: 'string',
     default: null,
     absent: 'clients belong to the tenant `default`',
-    sentence: 'Claim with the tenant.',
+    sentence: 'Claim that contains the tenant.',
   },
-  userClaim: { type: 'string', default: 'sub', sentence: 'Claim with the name of the user; a.b is b inside of a.' },
+  userClaim: {
+    type: 'string',
+    default: 'sub',
+    sentence: 'Claim that contains the user name. Write a.b for a nested claim.',
+  },
   clientIdClaim: {
     type: 'string',
     default: null,
-    absent: 'a token is good for any client id',
-    sentence: 'Claim that must be the client id.',
+    absent: 'a token is valid for any client id',
+    sentence: 'Claim that must equal the client id.',
   },
-  attributeClaims: { type: 'list', default: [], sentence: 'Claims that are kept as attributes of the client.' },
+  attributeClaims: { type: 'list', default: [], sentence: 'Claims that are copied to the attributes of the client.' },
   permissionsClaim: {
     type: 'string',
     default: null,
-    absent: 'who has a token may do everything in the own tenant',
-    sentence: 'Claim with permissions by topic pattern; a token without it permits nothing.',
+    absent: 'a valid token allows everything within its tenant',
+    sentence: 'Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing.',
   },
   refreshSeconds: {
     type: 'integer',
@@ -91,7 +95,7 @@ export const JWT_OPTIONS = {
     max: 86_400,
     unit: 'seconds',
     sentence:
-      'Age at which the key set is fetched again, while the old one is used; an unknown key id fetches it at once.',
+      'Interval at which the key set is refreshed in the background. An unknown key id triggers an immediate fetch.',
   },
   staleSecondsMax: {
     type: 'integer',
@@ -99,7 +103,7 @@ export const JWT_OPTIONS = {
     min: 10,
     max: 2_592_000,
     unit: 'seconds',
-    sentence: 'Age at which a key set that could not be fetched again is trusted no more.',
+    sentence: 'Maximum age of a key set that cannot be refreshed. After that, logins fail until a fetch succeeds.',
   },
 } as const satisfies OptionTable
 
@@ -109,15 +113,15 @@ export type JwtOptions = OptionValues<typeof JWT_OPTIONS>
 const SECRET_BYTES_MIN = 32
 
 /**
- * What is wrong with the options together, one line for each mistake. There is one source of keys, and the signatures go
- * with it: a public key, which everybody has, must never be taken for a shared secret.
+ * Validates the combination of options and returns one line per error. There must be exactly one key source, and the
+ * algorithms must match it, so that a public key can never be used as a shared secret.
  */
 export function checkJwtOptions({ jwks, keyFile, secret, algorithms }: JwtOptions): string[] {
   if ([jwks, keyFile, secret].filter((source) => source !== null).length !== 1) {
-    return ["plugins.authJwt: with plugins.auth: 'jwt' set one of jwks, keyFile and secret"]
+    return ["plugins.authJwt: with plugins.auth: 'jwt', set exactly one of jwks, keyFile and secret"]
   }
   const problems: string[] = []
-  if (algorithms.length === 0) problems.push('plugins.authJwt.algorithms: is empty; name those that are taken')
+  if (algorithms.length === 0) problems.push('plugins.authJwt.algorithms: is empty; list the accepted algorithms')
   if (secret !== null && Buffer.byteLength(secret) < SECRET_BYTES_MIN) {
     problems.push(`plugins.authJwt.secret: must be at least ${SECRET_BYTES_MIN} bytes`)
   }
@@ -125,8 +129,8 @@ export function checkJwtOptions({ jwks, keyFile, secret, algorithms }: JwtOption
   if (odd !== undefined) {
     const needed =
       secret === null
-        ? 'a secret; with public keys name RS256, ES256 or EdDSA'
-        : 'public keys; with a secret name HS256'
+        ? 'a secret; with public keys, use RS256, ES256 or EdDSA'
+        : 'public keys; with a secret, use HS256'
     problems.push(`plugins.authJwt.algorithms: ${odd} needs ${needed}`)
   }
   return problems

@@ -4,40 +4,40 @@ import type { BrokerEvent } from '../../plugin/contract.ts'
 import { EVENTS, type EventType } from '../catalogue.ts'
 import type { SinkOptions } from './options.ts'
 
-/** Which events somebody wants: the types once, tenants and clients for each event. */
+/** Selects the events for a sink. Types are resolved once, and tenants and client ids are matched per event. */
 export class EventFilter {
   readonly types: readonly EventType[]
   readonly #tenants: readonly string[]
   readonly #clients: readonly string[]
 
   constructor({ types, tenants, clients }: Pick<SinkOptions, 'types' | 'tenants' | 'clients'>) {
-    this.types = (Object.keys(EVENTS) as EventType[]).filter((type) => fits(types, type))
+    this.types = (Object.keys(EVENTS) as EventType[]).filter((type) => matchesAny(types, type))
     this.#tenants = tenants
     this.#clients = clients
   }
 
   accepts({ tenant, clientId }: BrokerEvent): boolean {
-    return this.concerns(tenant) && (this.#clients.length === 0 || fits(this.#clients, clientId))
+    return this.concerns(tenant) && (this.#clients.length === 0 || matchesAny(this.#clients, clientId))
   }
 
   concerns(tenant: string): boolean {
-    return this.#tenants.length === 0 || fits(this.#tenants, tenant)
+    return this.#tenants.length === 0 || matchesAny(this.#tenants, tenant)
   }
 }
 
-/** What is wrong with the options of one sink together, one line for each mistake, from the option's name on. */
+/** Validates the combination of a sink's options. Returns one line per error, starting with the option's name. */
 export function checkSink({ type, url, types, tenant }: SinkOptions): string[] {
   const problems: string[] = []
-  if (type === 'webhook' && url === null) problems.push('url: is needed with type webhook: who is to be told')
-  if (types.length === 0) problems.push("types: is empty; '*' is all")
+  if (type === 'webhook' && url === null) problems.push('url: is required with type webhook')
+  if (types.length === 0) problems.push("types: is empty; use '*' for all events")
   for (const pattern of types) {
     if (Object.keys(EVENTS).some((name) => globMatches(pattern, name))) continue
-    problems.push(`types: no event is called "${pattern}"; src/plugin/README.md lists them`)
+    problems.push(`types: no event type matches "${pattern}"; see docs/events.md for the list`)
   }
-  if (tenant !== null && !isTenantName(tenant)) problems.push(`tenant: "${tenant}" is not the name of a tenant`)
+  if (tenant !== null && !isTenantName(tenant)) problems.push(`tenant: "${tenant}" is not a valid tenant name`)
   return problems
 }
 
-function fits(patterns: readonly string[], text: string): boolean {
+function matchesAny(patterns: readonly string[], text: string): boolean {
   return patterns.some((pattern) => globMatches(pattern, text))
 }

@@ -8,7 +8,7 @@ import { WebhookSink } from './webhook.ts'
 
 export type Sink = WebhookSink | TopicSink | LogSink
 
-/** The sinks of the configuration, by their names there. */
+/** Creates the configured event sinks. */
 export function makeSinks(
   configured: { readonly [name: string]: SinkOptions },
   clock: Clock,

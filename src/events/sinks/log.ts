@@ -7,7 +7,7 @@ import { EventFilter } from './filter.ts'
 import { RateBound, SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
-/** Writes every event that fits to the log, where `EventLog` writes a few of each type. */
+/** Logs every matching event, up to `perSecondMax`. In contrast, `EventLog` logs only a few of each type per period. */
 export class LogSink implements EventPlugin, MetricSource {
   readonly name: string
   readonly types: EventPlugin['types']

@@ -1,18 +1,18 @@
 import type { MetricSink } from '../../base/metrics.ts'
 
-/** What became of the events of one sink. */
+/** Counts the delivered and the lost events of one sink. */
 export class SinkCounts {
   taken = 0
   lost = 0
 
   collect(sink: MetricSink, name: string): void {
-    const help = 'Events by sink, and whether it took them or they were lost.'
+    const help = 'Events delivered or lost, by sink.'
     sink.counter('flockmq_event_sink_events_total', help, this.taken, { sink: name, result: 'taken' })
     sink.counter('flockmq_event_sink_events_total', help, this.lost, { sink: name, result: 'lost' })
   }
 }
 
-/** So many a second, with a burst of one second. Time is an argument. */
+/** A token bucket that allows a burst of one second. The caller passes the time. */
 export class RateBound {
   readonly #perSecondMax: number
   #left: number

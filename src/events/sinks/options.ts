@@ -1,33 +1,37 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
 
-/** One place where events go. */
+/** The options of one event sink. */
 export const SINK_OPTIONS = {
   type: {
     type: 'choice',
     default: 'webhook',
     choices: ['webhook', 'topic', 'log'],
-    sentence: 'Whether they are sent by HTTP, published as messages, or written to the log.',
+    sentence: 'Where events go: to an HTTP webhook, to MQTT topics, or to the log.',
   },
   types: {
     type: 'list',
     default: ['client.connected', 'client.disconnected', 'client.refused'],
-    sentence: 'Which events, such as client.* or message.dropped; * is any text.',
+    sentence: 'Event types to send, such as client.* or message.dropped. * matches any text.',
   },
-  tenants: { type: 'list', default: [], sentence: 'Of which tenants, such as acme-*; an empty list: all.' },
-  clients: { type: 'list', default: [], sentence: 'Of which client ids, such as sensor-*; an empty list: all.' },
+  tenants: { type: 'list', default: [], sentence: 'Tenants to include, such as acme-*. An empty list includes all.' },
+  clients: {
+    type: 'list',
+    default: [],
+    sentence: 'Client ids to include, such as sensor-*. An empty list includes all.',
+  },
   url: {
     type: 'string',
     default: null,
-    absent: 'needed with type webhook',
+    absent: 'required with type webhook',
     pattern: '^https?://.+$',
     allowed: 'an http or https URL',
-    sentence: 'Where a webhook gets them, by POST with JSON, many at a time.',
+    sentence: 'URL to which a webhook sink posts batches of events as JSON.',
   },
   headers: {
     type: 'list',
     secret: true,
     default: [],
-    sentence: "Headers of a webhook's calls, such as 'Authorization: Bearer ...'.",
+    sentence: "Headers sent with every webhook request, such as 'Authorization: Bearer ...'.",
   },
   batchMax: {
     type: 'integer',
@@ -35,7 +39,7 @@ export const SINK_OPTIONS = {
     min: 1,
     max: 10_000,
     unit: 'count',
-    sentence: 'Events in one call of a webhook.',
+    sentence: 'Maximum events in one webhook request.',
   },
   delayMs: {
     type: 'integer',
@@ -43,7 +47,7 @@ export const SINK_OPTIONS = {
     min: 0,
     max: 60_000,
     unit: 'ms',
-    sentence: 'How long an event may wait for others to come with it.',
+    sentence: 'Maximum time that an event waits for its webhook batch to fill.',
   },
   waitingMax: {
     type: 'integer',
@@ -51,20 +55,21 @@ export const SINK_OPTIONS = {
     min: 1,
     max: 1_000_000,
     unit: 'count',
-    sentence: 'Events that wait while a webhook does not answer; more are lost, and counted.',
+    sentence: 'Maximum events queued while the webhook is unavailable. Further events are dropped and counted.',
   },
   topic: {
     type: 'string',
     default: '$events',
     pattern: '^[^+#\\u0000]{1,200}$',
     allowed: 'a topic without + and #',
-    sentence: 'First levels of the topics, closed to clients: client.connected goes to $events/client/connected.',
+    sentence:
+      'Topic prefix of a topic sink: client.connected goes to $events/client/connected. Clients cannot publish under it.',
   },
   tenant: {
     type: 'string',
     default: null,
-    absent: 'each event goes to its own tenant',
-    sentence: 'Tenant whose clients get the messages.',
+    absent: 'each event is published in its own tenant',
+    sentence: 'Tenant in which a topic sink publishes the events.',
   },
   perSecondMax: {
     type: 'integer',
@@ -72,7 +77,7 @@ export const SINK_OPTIONS = {
     min: 1,
     max: 100_000,
     unit: 'per second',
-    sentence: 'Events that are published or written; more are lost, and counted.',
+    sentence: 'Maximum event rate of a topic or log sink. Further events are dropped and counted.',
   },
 } as const satisfies OptionTable
 

@@ -8,10 +8,10 @@ import { RateBound, SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /**
- * Publishes events as messages of QoS 0: `client.connected` to `$events/client/connected`, as JSON.
+ * Publishes events as QoS 0 messages with a JSON payload, such as `client.connected` to `$events/client/connected`.
  *
- * Nothing that its own messages cause is published, or each would cause the next: what happens while one is handed on, what
- * names one of its topics, and losses that name none.
+ * To avoid a feedback loop, it skips events that its own messages may have caused: those emitted while it publishes,
+ * those about one of its topics, and drops without a topic.
  */
 export class TopicSink implements EventPlugin, MetricSource {
   readonly name: string
@@ -33,7 +33,7 @@ export class TopicSink implements EventPlugin, MetricSource {
     this.types = this.#filter.types
   }
 
-  /** The broker takes messages; events before are lost. */
+  /** Starts publishing. Events before this call are counted as lost. */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
   }
@@ -45,7 +45,7 @@ export class TopicSink implements EventPlugin, MetricSource {
       return
     }
     const tenant = (this.#options.tenant ?? event.tenant) as TenantId
-    // A client that was refused belongs to nobody yet.
+    // A refused client has no tenant to publish in.
     if (tenant === '') return
     const topic = `${this.#options.topic}/${event.type.replaceAll('.', '/')}`
     this.#publishing = true
@@ -56,10 +56,11 @@ export class TopicSink implements EventPlugin, MetricSource {
     this.#publishing = false
   }
 
-  /** Whether a tenant's clients read there what this sink tells them. */
+  /** True if this sink publishes to this topic in this tenant. */
   speaksAt(tenant: TenantId, topic: string): boolean {
-    const told = this.#options.tenant === null ? this.#filter.concerns(tenant) : this.#options.tenant === tenant
-    return told && topicMatches(`${this.#options.topic}/#`, topic)
+    const publishesThere =
+      this.#options.tenant === null ? this.#filter.concerns(tenant) : this.#options.tenant === tenant
+    return publishesThere && topicMatches(`${this.#options.topic}/#`, topic)
   }
 
   collect(sink: MetricSink): void {

@@ -9,14 +9,15 @@ import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 const DEADLINE_MS = 10_000
-const ANSWER_BYTES_MAX = 64 * 1024
-/** Between tries, doubled each time. */
+const RESPONSE_BYTES_MAX = 64 * 1024
+/** The retry delay, which doubles after each failure. */
 const PAUSE_MS_MIN = 500
 const PAUSE_MS_MAX = 30_000
 
 /**
- * Sends events by HTTP, many at a time and one call after the other, in order. What is not taken is sent again, with the
- * same `batch`, until it is; meanwhile a bounded number waits, and what comes beyond it is lost and counted.
+ * Posts events to a webhook in order and in batches, one request at a time. A failed batch is retried with the same
+ * `batch` id until it is accepted. Meanwhile up to `waitingMax` events are queued, and further ones are dropped and
+ * counted.
  */
 export class WebhookSink implements EventPlugin, MetricSource {
   readonly name: string
@@ -27,10 +28,10 @@ export class WebhookSink implements EventPlugin, MetricSource {
   readonly #filter: EventFilter
   readonly #client: HttpClient
   readonly #counts = new SinkCounts()
-  /** Of this run of the process, so that batches have names of their own. */
-  readonly #run = randomBytes(6).toString('hex')
+  /** A random prefix that makes batch ids unique across processes and restarts. */
+  readonly #batchPrefix = randomBytes(6).toString('hex')
   #waiting: BrokerEvent[] = []
-  /** What is being sent, and is not taken yet. */
+  /** The batch that is in flight or waiting for a retry. */
   #batch: readonly BrokerEvent[] | null = null
   #batches = 0
   #sending: Promise<void> | null = null
@@ -54,7 +55,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
       headers: options.headers,
       deadlineMs: DEADLINE_MS,
       connectionsMax: 1,
-      answerBytesMax: ANSWER_BYTES_MAX,
+      answerBytesMax: RESPONSE_BYTES_MAX,
       cutsAnswers: true,
     })
   }
@@ -71,7 +72,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
     else this.#cancel ??= this.#clock.after(this.#options.delayMs, () => this.#send())
   }
 
-  /** What waits gets one more try. */
+  /** Makes one last attempt to send the queued events. */
   async stop(): Promise<void> {
     this.#stopping = true
     await this.#sending
@@ -85,7 +86,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
 
   collect(sink: MetricSink): void {
     this.#counts.collect(sink, this.name)
-    sink.gauge('flockmq_event_sink_waiting', 'Events that wait to be sent.', this.#left, { sink: this.name })
+    sink.gauge('flockmq_event_sink_waiting', 'Events queued for a webhook sink.', this.#left, { sink: this.name })
   }
 
   get #left(): number {
@@ -102,7 +103,9 @@ export class WebhookSink implements EventPlugin, MetricSource {
     })
   }
 
-  /** Sends one batch after the other, until what is left may wait; false where one was not taken. */
+  /**
+   * Sends batches until less than a full one remains, or none when stopping. Returns false if a batch must be retried.
+   */
   async #drain(): Promise<boolean> {
     do {
       this.#batch ??= this.#waiting.splice(0, this.#options.batchMax)
@@ -112,30 +115,30 @@ export class WebhookSink implements EventPlugin, MetricSource {
     return true
   }
 
-  /** True where these events need not be sent again: they arrived, or whoever gets them will never take them. */
+  /** Posts one batch. Returns true if it needs no retry, because it was accepted or permanently rejected. */
   async #call(events: readonly BrokerEvent[]): Promise<boolean> {
-    // The name stays the same until the batch is taken: who has seen it may leave it out.
-    const body = JSON.stringify({ batch: `${this.#run}-${this.#batches}`, events })
+    // Retries use the same batch id, so that the receiver can deduplicate.
+    const body = JSON.stringify({ batch: `${this.#batchPrefix}-${this.#batches}`, events })
     this.#retryAfterMs = 0
     try {
       const { status, outcome, retryAfterMs } = await this.#client.call(body)
       this.#retryAfterMs = retryAfterMs
-      if (outcome === 'retry') throw new Error(`The webhook answered with ${describeStatus(status)}`)
+      if (outcome === 'retry') throw new Error(`The webhook returned ${describeStatus(status)}`)
       this.#batches++
       this.#failures = 0
       if (outcome === 'ok') this.#counts.taken += events.length
       else {
         this.#counts.lost += events.length
-        this.#logger.warn({ sink: this.name, status, events: events.length }, 'A webhook refuses events; they are lost')
+        this.#logger.warn({ sink: this.name, status, events: events.length }, 'Webhook rejected events: dropping them')
       }
       return true
     } catch (error) {
       this.#failures++
-      // One line for every power of two.
+      // Log only when the failure count is a power of two.
       if ((this.#failures & (this.#failures - 1)) === 0) {
         const problem = error instanceof Error ? error.message : String(error)
         const detail = { sink: this.name, problem, waiting: this.#left }
-        this.#logger.warn(detail, 'Cannot send events; it is tried again')
+        this.#logger.warn(detail, 'Cannot send events to webhook: retrying')
       }
       return false
     }

@@ -7,15 +7,16 @@ import { loadSplitStep, mergeStep, preSplitStep, rightNeighbours, sizeSplitStep 
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 
 /**
- * All that the rules ask for now, in order of precedence: at most one proposal for a range. With `self` set, those that
- * this store carries out; without, the dry run: what all stores would do.
+ * Runs the balancers in order of precedence and returns at most one proposal per range. If `self` is set, only the
+ * proposals that this store executes are returned. Otherwise the result is the plan of all stores, as a dry run shows
+ * it.
  *
- * Every store plans for all and takes its part. Where landscapes differ for a moment the parts may not fit together;
- * a range's epoch refuses what is out of date, and the next round sees what has become of it.
+ * Every store plans for the whole cluster and executes its own part. While their views differ, the parts may conflict.
+ * A range then rejects the proposals with a stale epoch, and the next round plans from the result.
  */
 export function balance(landscape: Landscape, nowMs: number, rules: Rules): Proposal[] {
   const survey = new Survey(landscape, nowMs, rules)
-  const ranges = inTurn(survey)
+  const ranges = rotated(survey)
   const taken = new Set<string>()
   const plan: Proposal[] = []
   let count = 0
@@ -31,8 +32,8 @@ export function balance(landscape: Landscape, nowMs: number, rules: Rules): Prop
   return landscape.self === null ? plan : plan.filter(({ store }) => store === landscape.self)
 }
 
-/** Each minute another range is first, so that one whose change never succeeds does not hold up all others. */
-function inTurn(survey: Survey): RangeView[] {
+/** Rotates the ranges every minute, so that one whose change keeps failing cannot starve the others. */
+function rotated(survey: Survey): RangeView[] {
   const { ranges, nowMs } = survey
   const first = ranges.length === 0 ? 0 : Math.floor(nowMs / 60_000) % ranges.length
   return [...ranges.slice(first), ...ranges.slice(0, first)]

@@ -4,14 +4,14 @@ import { Copies, holds, oddAtMost, storesOf, Tally } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 
 /**
- * One look at a landscape under rules: who is expected to stay, where each range is heading, and what each store will
- * hold when all have arrived. All stores that look at the same landscape see the same, so that each can plan for the
- * whole cluster and carry out its own part: no two leaders send their ranges to the same empty store.
+ * The analysis behind one planning round: which stores stay, each range's target voters, and how many replicas each
+ * store will have once all moves complete. It is deterministic, so every store can plan for the whole cluster and
+ * execute only its own part, and two leaders never both pick the same empty store.
  */
 export class Survey {
   readonly rules: Rules
   readonly nowMs: number
-  /** In the order of ids. */
+  /** Sorted by id. */
   readonly stores: readonly StoreView[]
   readonly ranges: readonly RangeView[]
   readonly voters = new Tally()
@@ -21,10 +21,10 @@ export class Survey {
   readonly #goals = new Map<string, Goal>()
   readonly #services = new Map<string, ServiceRules>()
   readonly #targets = new Map<string, readonly string[]>()
-  /** Live stores by service. */
+  /** The number of live stores, by service. */
   readonly #liveCounts = new Map<string, number>()
   readonly #knownCounts = new Map<string, number>()
-  /** Ranges by service. */
+  /** The number of ranges, by service. */
   readonly #ranges = new Map<string, number>()
   readonly #slack = new Map<Tally, Map<string, number>>()
 
@@ -56,7 +56,7 @@ export class Survey {
     return this.#stores.get(id)?.alive === true
   }
 
-  /** Dead for so long that it is not expected back. */
+  /** True if the store has been dead for so long that its replicas are replaced. */
   gone(id: string): boolean {
     const store = this.#stores.get(id)
     if (store === undefined || store.alive || !isEnabled(this.rules, 'replacement')) return false
@@ -67,28 +67,28 @@ export class Survey {
     return this.#stores.get(id)?.decommissioning === true && isEnabled(this.rules, 'decommission')
   }
 
-  /** Its replicas may stay. */
+  /** True if the store's replicas may stay. */
   stays(id: string): boolean {
     return !this.gone(id) && !this.leaving(id)
   }
 
-  /** Its voter of the range may stay. */
+  /** True if the store may remain a voter of the range. */
   keeps(id: string, { descriptor }: RangeView): boolean {
     return this.stays(id) && !this.misplaced(id, descriptor.service)
   }
 
-  /** Lives, and has not the service's role, or no more: what it votes for moves away. */
+  /** True if the store is alive but lacks the service's role, so that its voters must move away. */
   misplaced(id: string, service: string): boolean {
     const store = this.#stores.get(id)
     return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
   }
 
-  /** Gives up its leaders. */
+  /** True if the store must transfer its leaderships away. */
   loses({ decommissioning, draining, full }: StoreView): boolean {
     return decommissioning || draining || full
   }
 
-  /** May get replicas and leaders. */
+  /** True if the store may receive new replicas and leaderships. */
   usable(id: string): boolean {
     const store = this.#stores.get(id)
     if (store === undefined || !store.alive || this.loses(store)) return false
@@ -96,7 +96,7 @@ export class Survey {
     return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
   }
 
-  /** Stores that may get voters of the service, in the order of ids. */
+  /** Returns the stores that may receive voters of the service, sorted by id. */
   targets(service: string): readonly string[] {
     let targets = this.#targets.get(service)
     if (targets === undefined) {
@@ -106,7 +106,7 @@ export class Survey {
     return targets
   }
 
-  /** How many zones those are in. */
+  /** Returns the number of zones that the service's {@link targets} are in. */
   zonesOf(service: string): number {
     return new Set(this.targets(service).map((id) => this.zone(id))).size
   }
@@ -127,8 +127,9 @@ export class Survey {
   }
 
   /**
-   * How many voters the range shall have: the largest odd number of the wished ones and of the live stores. But deaths alone
-   * leave it three: of two that are left a majority is both, so that what is acknowledged is on two disks and not on one.
+   * Returns the range's target voter count: the largest odd number that exceeds neither the configured count nor the
+   * number of live stores. Node failures alone never reduce it below three. With two survivors the quorum is both of
+   * them, so acknowledged writes stay on two disks instead of one.
    */
   voterCount(range: RangeView): number {
     const now = storesOf(range, 'voter').length
@@ -142,8 +143,8 @@ export class Survey {
   }
 
   /**
-   * Whether the rule asks for a replica there, as voter or learner. Where fewer stores live than voters are wished,
-   * those that do not vote keep a copy as well: two nodes are one voter and one learner.
+   * True if the rules require a replica on this store, as a voter or a learner. If there are fewer live stores than
+   * configured voters, the non-voting stores keep a copy too: a two-node cluster has one voter and one learner.
    */
   wanted(range: RangeView, id: string): boolean {
     const { learnersOn, voters } = this.service(range)
@@ -153,7 +154,7 @@ export class Survey {
     return this.hasRole(id, service) && live <= voters && oddAtMost(live) < voters
   }
 
-  /** Stores that a rule wants to hold a replica and that hold none. */
+  /** Returns the stores that should have a replica of the range but have none. */
   missing(range: RangeView): string[] {
     if (!isEnabled(this.rules, 'replica-count')) return []
     return this.stores
@@ -161,7 +162,7 @@ export class Survey {
       .filter((id) => this.wanted(range, id) && this.usable(id) && !holds(range, id))
   }
 
-  /** A learner there has no purpose of its own: it is to become a voter, or to go. */
+  /** True if no rule requires a learner on this store, so that one there is about to be promoted or removed. */
   passing(range: RangeView, id: string): boolean {
     return !this.wanted(range, id) || !this.stays(id)
   }
@@ -171,17 +172,19 @@ export class Survey {
     return this.alive(id) && (range.lag[id] ?? Number.POSITIVE_INFINITY) <= this.rules.caughtUpEntries
   }
 
-  /** A leader that can act, and nothing under way. */
+  /** True if the range has a live leader and no change in progress. */
   ready(range: RangeView): boolean {
     return range.leaderStore !== null && this.alive(range.leaderStore) && !range.busy
   }
 
-  /** No change is going on or wanted, and none has been for a while: what can wait may be done now. */
+  /**
+   * True if the range needs no membership change and its cool-down has passed, so that non-urgent changes may start.
+   */
   calm(range: RangeView): boolean {
     return this.ready(range) && range.changedForMs >= this.rules.coolDownMs && this.arrived(range)
   }
 
-  /** Has exactly the voters that it shall have, and no learner on the way to be one. */
+  /** True if the range has exactly its target voters and no learner awaiting promotion or removal. */
   arrived(range: RangeView): boolean {
     const { voters, waits } = this.goal(range)
     const now = storesOf(range, 'voter')
@@ -189,7 +192,7 @@ export class Survey {
     return !storesOf(range, 'learner').some((id) => this.passing(range, id))
   }
 
-  /** Counts one range more of the service, if the rules leave room for it. */
+  /** Reserves one more range of the service. Returns false if `rangesMax` is reached. */
   takeRange(service: string): boolean {
     const count = this.#ranges.get(service) ?? 0
     if (count >= serviceRules(this.rules, service).rangesMax) return false
@@ -202,8 +205,8 @@ export class Survey {
   }
 
   /**
-   * Whether moving one from `from` to `to`, both counted as they are, is worth it. Each move makes the sum of the
-   * squares of the counts less, of the service or, with that unchanged, of all: so moves come to an end.
+   * True if moving one voter or leader from `from` to `to` improves the balance enough. Each such move lowers the sum
+   * of the squared counts, for the service or else in total, so balancing terminates.
    */
   uneven(tally: Tally, service: string, from: string, to: string): boolean {
     const byService = tally.of(from, service) - tally.of(to, service)
@@ -223,12 +226,14 @@ export class Survey {
     return slack
   }
 
-  /** Stores of the service that are expected to stay; those that are dead for a moment count. */
+  /**
+   * Returns the number of the service's stores that are expected to stay, including those that are only briefly dead.
+   */
   #live(service: string): number {
     return this.#storesWhere(this.#liveCounts, service, (store) => this.stays(store.id))
   }
 
-  /** Stores of the service, and be they dead for ever, that no operator has given up. */
+  /** Returns the number of the service's stores that are not being decommissioned, however long they have been dead. */
   #known(service: string): number {
     return this.#storesWhere(this.#knownCounts, service, (store) => !this.leaving(store.id))
   }
@@ -243,8 +248,8 @@ export class Survey {
   }
 
   /**
-   * Ranges that are where they shall be count as they are. The others are settled around them one by one, and then once
-   * more when all are known: each must choose as if it were the last, else it would undo what it began.
+   * Computes every range's target voters. Settled ranges keep theirs, and the others are placed around them one by one.
+   * A second pass lets each choose again with all other targets known, or the next round would undo its choice.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

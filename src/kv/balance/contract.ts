@@ -2,11 +2,11 @@ import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.t
 import type { Survey } from './cluster-view.ts'
 
 /**
- * What balancers see and what they say. Everything here is a hint: what a proposal does is decided by the range, which
- * refuses it when its epoch is another by then.
+ * The cluster state that the balancers plan from. It may be stale, which is safe because a range rejects any proposal
+ * whose epoch is out of date.
  */
 export interface Landscape {
-  /** Who asks: only proposals for ranges that this store leads come back. Null = all, as a dry run shows them. */
+  /** The planning store. Only proposals for the ranges that it leads are returned. Null returns all, for a dry run. */
   self: string | null
   stores: readonly StoreView[]
   ranges: readonly RangeView[]
@@ -14,51 +14,57 @@ export interface Landscape {
   gaps?: readonly ServiceName[]
 }
 
-/** A node with a store. One that is in no list counts as dead, and its replicas are left alone. */
+/** The state of one node's store. A store that is not listed counts as dead, but its replicas are not replaced. */
 export interface StoreView {
   id: string
-  /** Failure domain; '' where none is set, which is a zone as well. */
+  /** The failure domain. Stores without one share the zone ''. */
   zone: string
   alive: boolean
   /** 0 while alive. */
   deadForMs: number
-  /** Leaves for ever: its replicas move away first. */
+  /** The node is leaving permanently, after its replicas have moved away. */
   decommissioning: boolean
-  /** Pauses, as SIGTERM asks: gives up its leaders, keeps its replicas, takes no new ones. */
+  /**
+   * The node is about to stop, as after SIGTERM. It transfers its leaderships, keeps its replicas and accepts no new
+   * ones.
+   */
   draining: boolean
-  /** What the node runs: `mqtt`, and the services that it holds voters of. */
+  /** The node's roles: `mqtt`, and the services for which it may hold voters. */
   roles: readonly string[]
   freeBytes: number
-  /** Size of its disk; 0 = it does not tell. */
+  /** The size of its disk; 0 if not reported. */
   diskBytes: number
-  /** Says itself that it has too little space to go on: its leaders leave. Its own margin keeps this from flapping. */
+  /**
+   * The store reports that its disk is nearly full, so its leaderships are moved away. The store applies hysteresis to
+   * this.
+   */
   full: boolean
 }
 
-/** A range as its leader tells it. */
+/** The state of a range, as reported by its leader. */
 export interface RangeView {
   descriptor: RangeDescriptor
-  /** Null while nobody leads: then nothing is proposed for it. */
+  /** Null while the range has no leader. Nothing is then proposed for it. */
   leaderStore: string | null
   sizeBytes: number
-  /** Commands a second, a mean over some seconds. */
+  /** Commands per second, averaged over a few seconds. */
   writeLoad: number
   queryLoad: number
-  /** Where the service would cut the load in two; null = nowhere, or not known yet. */
+  /** The key that divides the load in half, according to the service; null if there is none or it is not known yet. */
   splitHint: Uint8Array | null
-  /** Where about half of the bytes lie before; null = not known. */
+  /** The key that divides the bytes roughly in half; null if unknown. */
   middleKey: Uint8Array | null
-  /** Entries that each store's replica is behind; absent = has not been heard. The leader's own need not be named. */
+  /** How many entries each store's replica lags behind. Unresponsive replicas are absent, and the leader may be. */
   lag: Readonly<Record<string, number>>
-  /** A joint configuration, a split or a merge is under way: nothing else is proposed until it is done. */
+  /** A joint configuration, split or merge is in progress. Nothing else is proposed until it completes. */
   busy: boolean
-  /** Since the last change of the descriptor, in ms. */
+  /** Time since the descriptor last changed, in ms. */
   changedForMs: number
-  /** Since this leader was elected, in ms. */
+  /** Time since this leader was elected, in ms. */
   ledForMs: number
 }
 
-/** Becomes a voter, becomes a learner, or leaves. */
+/** Makes a store's replica a voter or a learner, or removes it. */
 export interface ReplicaChange {
   store: string
   to: 'voter' | 'learner' | 'none'
@@ -68,23 +74,23 @@ export type Action =
   | { type: 'change'; changes: readonly ReplicaChange[] }
   | { type: 'transfer'; to: string }
   | { type: 'split'; key: Uint8Array }
-  /** The range takes over its right neighbour. */
+  /** The range absorbs its right neighbour. */
   | { type: 'merge'; right: string }
 
 export interface Proposal {
   balancer: BalancerName
   range: string
   service: ServiceName
-  /** Who carries it out: the range's leader. */
+  /** The store that executes the proposal, which is the range's leader. */
   store: string
-  /** Of the range as seen: the proposal is void under another. */
+  /** The range's epoch at planning time. The proposal is rejected if it has changed since. */
   epoch: Epoch
   action: Action
-  /** A sentence for the operator. */
+  /** An explanation for operators. */
   reason: string
 }
 
-/** In order of precedence: a range follows the first one that has something for it. */
+/** The balancers in order of precedence. The first one that has a proposal for a range wins. */
 export const BALANCERS = [
   'drain',
   'replacement',
@@ -101,9 +107,9 @@ export const BALANCERS = [
 ] as const
 export type BalancerName = (typeof BALANCERS)[number]
 
-/** One concern. A pure function of what it is shown, the same on every store that is shown the same. */
+/** One balancing policy. It is a pure function, so all stores with the same view compute the same proposals. */
 export interface Balancer {
   readonly name: BalancerName
-  /** For those of `ranges`, which nobody before it has something for. */
+  /** Returns proposals for `ranges`, which are those that no earlier balancer has claimed. */
   propose(survey: Survey, ranges: RangeView[]): Proposal[]
 }

@@ -7,26 +7,27 @@ import type { Rules } from './rules.ts'
 
 export interface DecommissionPlan {
   store: string
-  /** Why it must not be done, a sentence each; empty = it may. */
+  /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
   /** Dead stores that a range needs to regain its quorum. Restarting them lifts the refusal. */
   restart: readonly string[]
-  /** What is worse afterwards. */
+  /** Ways in which fault tolerance will be lower afterwards. */
   warnings: readonly string[]
-  /** Replicas, and leaders among them, that are still there. */
+  /** The number of replicas still on the store, and how many of them are leaders. */
   replicas: number
   leaders: number
-  /** Nothing is left: the host may go. */
+  /** True once the store has no replicas left, so that the node can be removed. */
   done: boolean
-  /** What is left, by range, and what it waits for. */
+  /** The remaining replicas, and what each is waiting for. */
   remaining: readonly { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]
 }
 
 /**
- * What it takes to free a store of its replicas for ever: asked before (may it be done?) and during (how far is it?).
- * Refused where a range could not go on: it has no leader or no majority now, or no other store could take its data.
- * A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so the store
- * may hold one of the copies that the range needs.
+ * Plans the permanent removal of all replicas from a store. It is used both to check a request and to report progress.
+ *
+ * The removal is refused if one of the store's ranges has no leader or no quorum, or if no other store can take its
+ * data. A dead store is also refused while any range lacks a leader: only a leader knows a range's current replicas, so
+ * the store may hold one of the copies that the range needs.
  */
 export function decommissionPlan(landscape: Landscape, nowMs: number, rules: Rules, store: string): DecommissionPlan {
   const stores = landscape.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
@@ -73,17 +74,17 @@ function hasQuorum(survey: Survey, range: RangeView): boolean {
 function objection(survey: Survey, range: RangeView, store: string): string | null {
   const { id, service } = range.descriptor
   const voters = storesOf(range, 'voter')
-  if (range.leaderStore === null) return `range "${id}" has no leader: its replicas cannot change`
+  if (range.leaderStore === null) return `range "${id}" has no leader, so its replicas cannot be changed`
   const alive = voters.filter((voter) => survey.alive(voter)).length
   if (!isMajority(alive, voters.length)) {
-    return `range "${id}" has ${alive} of ${voters.length} voters alive, which is no majority`
+    return `range "${id}" has no quorum: ${alive} of ${voters.length} voters alive`
   }
   if (!voters.includes(store)) return null
   const others = survey.stores.filter((view) => view.alive && survey.stays(view.id) && view.roles.includes(service))
-  if (others.length === 0) return `range "${id}": no other live store holds "${service}"`
+  if (others.length === 0) return `range "${id}": no other live node has the role "${service}"`
   const size = survey.voterCount(range)
   if (!isMajority(others.length, size)) {
-    return `range "${id}": ${counted(size, 'voter')} wanted without "${store}", and only ${counted(others.length, 'store')} alive`
+    return `range "${id}" needs ${counted(size, 'voter')} without "${store}", but has only ${counted(others.length, 'live node')}`
   }
   return null
 }
@@ -93,5 +94,5 @@ function warning(survey: Survey, range: RangeView, store: string): string | null
   const after = survey.voterCount(range)
   if (!storesOf(range, 'voter').includes(store) || after >= voters) return null
   const loss = Math.floor(after / 2)
-  return `range "${range.descriptor.id}" goes from ${voters} voters to ${after}, which bear the loss of ${loss === 0 ? 'none' : loss}`
+  return `range "${range.descriptor.id}" goes from ${voters} voters to ${after}, and will tolerate ${counted(loss, 'node failure')}`
 }

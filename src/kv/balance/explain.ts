@@ -5,23 +5,25 @@ import { concernOf, waitsFor } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 import type { Rules } from './rules.ts'
 
-/** One range for the operator: who leads, who lags, what is wished, and what is done next or waited for. */
+/**
+ * Describes a range for operators: its leader, the state of its replicas, and what the balancers do next or wait for.
+ */
 export function explain(landscape: Landscape, nowMs: number, rules: Rules, rangeId: string): string[] {
   const survey = new Survey(landscape, nowMs, rules)
   const range = survey.ranges.find(({ descriptor }) => descriptor.id === rangeId)
-  if (range === undefined) return [`No store speaks of range "${rangeId}"`]
-  const lines = [range.leaderStore === null ? 'Nobody leads it' : `${range.leaderStore} leads it`]
+  if (range === undefined) return [`No node reports a range "${rangeId}"`]
+  const lines = [range.leaderStore === null ? 'It has no leader' : `Leader: ${range.leaderStore}`]
   for (const { store, role } of range.descriptor.replicas) lines.push(replicaLine(survey, range, store, role))
   const voters = storesOf(range, 'voter').length
   const wanted = survey.voterCount(range)
-  if (voters !== wanted) lines.push(`It has ${voters} voters and shall have ${wanted}`)
+  if (voters !== wanted) lines.push(`It has ${voters} voters and should have ${wanted}`)
   const next = balance({ ...landscape, self: null }, nowMs, rules).find((proposal) => proposal.range === rangeId)
-  if (next !== undefined) lines.push(`Next, by ${next.balancer}: ${next.reason}`)
-  else if (concernOf(survey, range) !== null) lines.push(`It waits for ${waitsFor(survey, range)}`)
+  if (next !== undefined) lines.push(`Next step (${next.balancer} balancer): ${next.reason}`)
+  else if (concernOf(survey, range) !== null) lines.push(`Waiting for ${waitsFor(survey, range)}`)
   return lines
 }
 
-/** Whether the rules ask for a copy of the range on that store, though it may not vote. */
+/** True if the rules require a replica of the range on that store, as a voter or a learner. */
 export function isWanted(landscape: Landscape, rules: Rules, where: { range: string; store: string }): boolean {
   const survey = new Survey(landscape, 0, rules)
   const range = survey.ranges.find(({ descriptor }) => descriptor.id === where.range)
@@ -35,9 +37,11 @@ function replicaLine(survey: Survey, range: RangeView, id: string, role: string)
   else if (!store.alive) state.push(`dead for ${Math.floor(store.deadForMs / 1_000)} s`)
   else if (id !== range.leaderStore) {
     const lag = range.lag[id]
-    state.push(lag === undefined ? 'not heard' : survey.caughtUp(range, id) ? 'caught up' : `${lag} entries behind`)
+    state.push(
+      lag === undefined ? 'not responding' : survey.caughtUp(range, id) ? 'caught up' : `${lag} entries behind`,
+    )
   }
   if (store?.decommissioning) state.push('being decommissioned')
-  if (store?.draining) state.push('pausing')
+  if (store?.draining) state.push('draining')
   return `${role} on ${id}${state.length > 0 ? `: ${state.join(', ')}` : ''}`
 }

@@ -1,4 +1,4 @@
-/** Numbers and lists in sentences for the operator. */
+/** Formats a count with its noun, in the singular or plural. */
 
 export function counted(count: number, thing: string): string {
   return `${count} ${thing}${count === 1 ? '' : 's'}`

@@ -4,32 +4,35 @@ import { least } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 
-/** Takes leaders from a store that pauses, leaves or is full. */
+/** Transfers leadership away from a store that is draining, being decommissioned or full. */
 export function drainStep(survey: Survey, range: RangeView): Step | null {
   const leader = range.leaderStore
   const store = leader === null ? undefined : survey.store(leader)
   if (leader === null || store === undefined || !survey.ready(range) || !survey.loses(store)) return null
-  const heir = heirOf(survey, range)
-  if (heir === null) return null
-  survey.leaders.move(leader, heir, range.descriptor.service)
-  const why = store.decommissioning ? 'is being decommissioned' : store.draining ? 'pauses' : 'is full'
-  return { action: { type: 'transfer', to: heir }, reason: `${leader} ${why}: ${heir} leads` }
+  const successor = heirOf(survey, range)
+  if (successor === null) return null
+  survey.leaders.move(leader, successor, range.descriptor.service)
+  const why = store.decommissioning ? 'is being decommissioned' : store.draining ? 'is draining' : 'has a full disk'
+  return {
+    action: { type: 'transfer', to: successor },
+    reason: `${leader} ${why}: transferring leadership to ${successor}`,
+  }
 }
 
-/** As many leaders on one store as on another: of each service, and then of all. */
+/** Evens out the number of leaders per store, first per service and then in total. */
 export function leaderStep(survey: Survey, range: RangeView): Step | null {
   const leader = range.leaderStore
   if (leader === null || !survey.calm(range) || range.ledForMs < survey.rules.coolDownMs) return null
   const { service } = range.descriptor
-  const heir = heirOf(survey, range)
-  if (heir === null || !survey.uneven(survey.leaders, service, leader, heir)) return null
-  const own = `${leader} leads ${survey.leaders.of(leader, service)} ranges of "${service}" and ${survey.leaders.of(leader)} in all`
-  const reason = `${own}, ${heir} leads ${survey.leaders.of(heir, service)} and ${survey.leaders.of(heir)}: it gets one`
-  survey.leaders.move(leader, heir, service)
-  return { action: { type: 'transfer', to: heir }, reason }
+  const successor = heirOf(survey, range)
+  if (successor === null || !survey.uneven(survey.leaders, service, leader, successor)) return null
+  const own = `${leader} leads ${survey.leaders.of(leader, service)} ranges of "${service}" and ${survey.leaders.of(leader)} in total`
+  const reason = `${own}, ${successor} leads ${survey.leaders.of(successor, service)} and ${survey.leaders.of(successor)}: transferring one`
+  survey.leaders.move(leader, successor, service)
+  return { action: { type: 'transfer', to: successor }, reason }
 }
 
-/** The voter that leads least and could lead at once; null = none but the leader. */
+/** Returns the caught-up follower whose store leads the fewest ranges, or null if there is none. */
 export function heirOf(survey: Survey, range: RangeView): string | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter').filter(

@@ -3,22 +3,22 @@ import type { RangeView } from './contract.ts'
 import { counted } from './format.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
-/** The voters that a range is heading for. */
+/** The target voter set of a range. */
 export interface Goal {
-  /** Stores; some may hold no replica yet. */
+  /** Store ids. Some of these stores may have no replica yet. */
   voters: readonly string[]
-  /** Why this is not all that the rules ask for; null = it is. */
+  /** What the range is waiting for before it can satisfy the rules; null if this goal satisfies them. */
   waits: string | null
 }
 
-/** Voters that one change adds or removes at most, beside those it exchanges. */
-const GROWTH = 2
-/** Voters that one change adds at most. */
-const JOINED = 3
+/** The maximum change in the number of voters in one configuration change. */
+const SIZE_STEP_MAX = 2
+/** The maximum number of new voters in one configuration change. */
+const ADDED_VOTERS_MAX = 3
 
 /**
- * How crowded zones are: the sum of the squares of the voters in each. Less is better: the loss of one zone costs
- * fewer voters.
+ * Measures how concentrated the voters are, as the sum of the squared voter counts per zone. Lower is better, because
+ * the loss of one zone then costs fewer voters.
  */
 export function crowding(survey: Survey, voters: readonly string[]): number {
   const counts = new Map<string, number>()
@@ -28,7 +28,7 @@ export function crowding(survey: Survey, voters: readonly string[]): number {
   return sum
 }
 
-/** Of voters that are spread over zones as evenly as can be. */
+/** Returns the lowest possible {@link crowding}, which an even spread over the zones has. */
 export function leastCrowding(voters: number, zones: number): number {
   const each = Math.floor(voters / Math.max(1, zones))
   const more = voters - each * zones
@@ -36,43 +36,49 @@ export function leastCrowding(voters: number, zones: number): number {
 }
 
 /**
- * The voters that a range shall have next: those it has and may keep, less those that are too many, filled up first
- * with learners, then with new stores. A learner that no rule asks for was made to become a voter, and replaces the
- * voter that is best replaced by it.
+ * Chooses a range's next voter set. It keeps the current voters that may stay, drops any surplus, and fills up first
+ * with learners and then with new stores. A learner that no rule requires was added in order to be promoted, so it
+ * replaces the most suitable voter.
  */
 export function chooseVoters(survey: Survey, range: RangeView): Goal {
   const now = storesOf(range, 'voter')
   const wanted = survey.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(survey, range, keepable(survey, range, now, size), size)
-  // Too few stores for a small step down: all the way, then.
+  // There are too few stores for an intermediate size, so go straight to the target size.
   if (chosen.length < size && wanted < size) chosen = fill(survey, range, keepable(survey, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
-    return { voters: now, waits: `stores for ${counted(size, 'voter')}, where ${chosen.length} can be had` }
+    return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
   }
   return { voters: exchange(survey, range, chosen), waits: null }
 }
 
-/** The number of voters to go to from `now`: by small steps, always odd on the way. */
+/** Returns the next voter count on the way from `now` to `wanted`. Steps are small, and intermediate counts are odd. */
 function nextCount(now: number, wanted: number): number {
-  const size = Math.min(Math.max(wanted, now - GROWTH), now + GROWTH)
+  const size = Math.min(Math.max(wanted, now - SIZE_STEP_MAX), now + SIZE_STEP_MAX)
   if (size === wanted || size % 2 === 1) return size
   return now > wanted ? size + 1 : size - 1
 }
 
-/** The voters to keep, at most `size`; where too many would have to be replaced at once, some that must go stay. */
+/**
+ * Returns at most `size` voters to keep. If too many would be replaced in one change, some that must leave stay for
+ * now.
+ */
 function keepable(survey: Survey, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => survey.keeps(id, range))
   while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(survey, range, kept)), 1)
-  // Those that are alive keep the range going meanwhile, so the dead are replaced first.
+  // Replace dead voters first, because the live ones keep the range available meanwhile.
   const rest = now
     .filter((id) => !survey.keeps(id, range))
     .sort((a, b) => Number(survey.alive(b)) - Number(survey.alive(a)))
-  while (size - kept.length > JOINED) kept.push(rest.shift()!)
+  while (size - kept.length > ADDED_VOTERS_MAX) kept.push(rest.shift()!)
   return kept
 }
 
-/** Of too many voters, the one to give up: dead, else in a crowded zone, else on a full store; the leader last. */
+/**
+ * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a crowded zone.
+ * The leader goes last.
+ */
 function mostDispensable(survey: Survey, range: RangeView, voters: readonly string[]): string {
   const { service } = range.descriptor
   const rank = (id: string) => [
@@ -112,8 +118,8 @@ function fill(survey: Survey, range: RangeView, kept: readonly string[], size: n
 }
 
 /**
- * Lets one learner that was made to become a voter take the place of a voter: of a dead one, or where that makes things
- * better. Else the learner has lost its purpose.
+ * Promotes one pending learner in place of a voter, if that voter is dead or the swap improves the balance. Otherwise
+ * the learner is not needed, and is removed later.
  */
 function exchange(survey: Survey, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
@@ -135,14 +141,17 @@ function exchange(survey: Survey, range: RangeView, chosen: readonly string[]): 
   return chosen
 }
 
-/** Whether counts, in which the range is not, are more even when its voter is on `other`: by service, then over all. */
+/**
+ * True if `store` has more voters than `other`, for this service or else in total. The range being placed is not
+ * counted.
+ */
 function isFuller(survey: Survey, service: string, store: string, other: string): boolean {
   const tally = survey.voters
   const difference = tally.of(store, service) - tally.of(other, service)
   return difference > 0 || (difference === 0 && tally.of(store) > tally.of(other))
 }
 
-/** The first item with the least rank, compared field by field. */
+/** Returns the first item with the lowest rank. Ranks are compared lexicographically. */
 export function least<T>(items: readonly T[], rank: (item: T) => readonly number[]): T | undefined {
   let best: { item: T; rank: readonly number[] } | undefined
   for (const item of items) {

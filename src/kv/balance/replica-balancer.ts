@@ -3,16 +3,16 @@ import type { Action, BalancerName, RangeView, ReplicaChange } from './contract.
 import { counted, listed } from './format.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
-/** The next thing to do to a range's replicas. */
+/** The next action for a range, with an explanation for operators. */
 export interface Step {
   action: Action
   reason: string
 }
 
-/** Learners that one range copies to at one time. */
-const LEARNERS_AT_ONCE = 3
+/** Maximum number of learners that one range catches up concurrently. */
+const CONCURRENT_LEARNERS_MAX = 3
 
-/** Who sees to a range's replicas now; null = nobody need do anything. */
+/** Returns the balancer that is responsible for the range's next membership change, or null if none is needed. */
 export function concernOf(survey: Survey, range: RangeView): BalancerName | null {
   const stores = range.descriptor.replicas.map(({ store }) => store)
   if (stores.some((id) => survey.gone(id))) return 'replacement'
@@ -25,10 +25,10 @@ export function concernOf(survey: Survey, range: RangeView): BalancerName | null
 }
 
 /**
- * The next step from the replicas that a range has to those that it shall have; null = none now.
+ * Returns the next step from a range's current replicas towards its target, or null if there is none now.
  *
- * A new voter is a learner first. When all that are to join have caught up, one joint change lets them in and the
- * others out, so that the number of voters is odd before and after, and never lower than it need be.
+ * A new voter joins as a learner first. When all new voters have caught up, one joint configuration change promotes
+ * them and removes the old ones. The number of voters is thus odd before and after, and never lower than necessary.
  */
 export function membershipStep(survey: Survey, range: RangeView): Step | null {
   if (!survey.ready(range)) return null
@@ -42,14 +42,14 @@ export function membershipStep(survey: Survey, range: RangeView): Step | null {
   return late.length > 0 ? setLearners(survey, range, goal.voters, []) : exchangeVoters(survey, range, now, goal.voters)
 }
 
-/** Makes learners of `fresh` and where a rule asks for them; takes learners away that have become needless. */
+/** Adds learners on `fresh` and wherever a rule requires one, and removes learners that are no longer needed. */
 function setLearners(survey: Survey, range: RangeView, goal: readonly string[], fresh: readonly string[]): Step | null {
   const learners = storesOf(range, 'learner')
   const needless = learners.filter((id) => !goal.includes(id) && survey.passing(range, id))
   const copying = learners.filter((id) => !needless.includes(id) && !survey.caughtUp(range, id) && survey.alive(id))
   const added: string[] = []
   for (const id of [...fresh, ...survey.missing(range).filter((store) => !fresh.includes(store))]) {
-    if (copying.length + added.length < LEARNERS_AT_ONCE && survey.copies.take(id)) added.push(id)
+    if (copying.length + added.length < CONCURRENT_LEARNERS_MAX && survey.copies.take(id)) added.push(id)
   }
   const changes: ReplicaChange[] = [
     ...added.map((store) => ({ store, to: 'learner' as const })),
@@ -59,7 +59,7 @@ function setLearners(survey: Survey, range: RangeView, goal: readonly string[], 
   return { action: { type: 'change', changes }, reason: describe(survey, range, changes, goal) }
 }
 
-/** Everybody of `goal` has caught up. */
+/** Switches to the voter set `goal`, whose new members have all caught up. */
 function exchangeVoters(
   survey: Survey,
   range: RangeView,
@@ -68,9 +68,9 @@ function exchangeVoters(
 ): Step | null {
   const leader = range.leaderStore!
   if (!goal.includes(leader)) {
-    const heir = goal.find((id) => now.includes(id) && survey.usable(id) && survey.caughtUp(range, id))
-    const reason = `${leader} leads and is to lose its replica: ${heir} leads before`
-    if (heir !== undefined) return { action: { type: 'transfer', to: heir }, reason }
+    const successor = goal.find((id) => now.includes(id) && survey.usable(id) && survey.caughtUp(range, id))
+    const reason = `${leader} is about to lose its replica: transferring leadership to ${successor}`
+    if (successor !== undefined) return { action: { type: 'transfer', to: successor }, reason }
   }
   if (!isMajority(now.filter((id) => survey.alive(id)).length, now.length)) return null
   if (!isMajority(goal.filter((id) => survey.caughtUp(range, id)).length, goal.length)) return null
@@ -85,15 +85,18 @@ function exchangeVoters(
   return { action: { type: 'change', changes }, reason: describe(survey, range, changes, goal) }
 }
 
-/** What a range waits for, of which `concernOf` speaks; 'its turn' where nothing of its own holds it up. */
+/**
+ * Describes what a range with a pending membership change is waiting for; 'its turn' if only the balancers' limits
+ * delay it.
+ */
 export function waitsFor(survey: Survey, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'
-  if (range.busy) return 'the change under way'
+  if (range.busy) return 'the change in progress'
   const goal = survey.goal(range)
   if (goal.waits !== null) return goal.waits
   const late = goal.voters.filter((id) => holds(range, id) && !survey.caughtUp(range, id) && survey.alive(id))
   if (late.length > 0) return `${listed(late)} to catch up`
-  return goal.voters.includes(range.leaderStore) ? 'its turn' : 'another leader'
+  return goal.voters.includes(range.leaderStore) ? 'its turn' : 'a leadership transfer'
 }
 
 export function isMajority(count: number, of: number): boolean {
@@ -107,39 +110,39 @@ function describe(
   goal: readonly string[],
 ): string {
   const parts: string[] = []
-  const say = (stores: readonly string[], one: string, many: string) => {
+  const addPart = (stores: readonly string[], one: string, many: string) => {
     if (stores.length > 0) parts.push(`${listed(stores)} ${stores.length === 1 ? one : many}`)
   }
   const replicas = range.descriptor.replicas.map(({ store }) => store)
   const gone = replicas.filter((id) => survey.gone(id))
   if (gone.length > 0) {
     const minutes = Math.floor(Math.min(...gone.map((id) => survey.store(id)!.deadForMs)) / 60_000)
-    say(gone, `has been dead for ${minutes} min`, `have been dead for ${minutes} min`)
+    addPart(gone, `has been dead for ${minutes} min`, `have been dead for ${minutes} min`)
   }
-  say(
+  addPart(
     replicas.filter((id) => survey.leaving(id)),
     'is being decommissioned',
     'are being decommissioned',
   )
   const misplaced = storesOf(range, 'voter').filter((id) => survey.misplaced(id, range.descriptor.service))
-  say(misplaced, 'has not its role', 'have not its role')
+  addPart(misplaced, 'lacks the required role', 'lack the required role')
   const to = (kind: ReplicaChange['to']) => changes.filter((change) => change.to === kind).map(({ store }) => store)
   const learners = to('learner')
   const coming = learners.filter((id) => goal.includes(id))
   const count = storesOf(range, 'voter').length
   if (coming.length > 0)
-    say(
+    addPart(
       coming,
-      goal.length === 1 ? 'is to be the voter' : `is to be one of ${goal.length} voters`,
-      `are to be among ${goal.length} voters`,
+      goal.length === 1 ? 'will become the only voter' : `will become one of ${goal.length} voters`,
+      `will be among ${goal.length} voters`,
     )
-  const asked = learners.filter((id) => !coming.includes(id) && !holds(range, id))
-  say(asked, 'gets the replica that the rules ask for', 'get the replicas that the rules ask for')
+  const required = learners.filter((id) => !coming.includes(id) && !holds(range, id))
+  addPart(required, 'gets a replica as the rules require', 'get replicas as the rules require')
   const promoted = to('voter')
-  say(promoted, 'has caught up and votes', 'have caught up and vote')
+  addPart(promoted, 'has caught up and becomes a voter', 'have caught up and become voters')
   const retired = learners.filter((id) => holds(range, id))
-  say(retired, 'votes no more', 'vote no more')
-  say(to('none'), 'leaves', 'leave')
+  addPart(retired, 'becomes a learner', 'become learners')
+  addPart(to('none'), 'is removed', 'are removed')
   const voters = promoted.length === 0 && retired.length === 0 && count === goal.length
   if (!voters && coming.length === 0 && count !== goal.length)
     parts.push(`${counted(goal.length, 'voter')} instead of ${count}`)

@@ -1,11 +1,11 @@
 import type { RangeView } from './contract.ts'
 
-/** How many voters, or leaders, each store has, of a service and of all. */
+/** Counts the voters or leaders on each store, per service and in total. */
 export class Tally {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
 
-  /** `service` '' = of all services. */
+  /** Returns a store's count for one service, or for all services if `service` is ''. */
   of(store: string, service = ''): number {
     const counts = service === '' ? this.#all : this.#byService.get(service)
     return counts?.get(store) ?? 0
@@ -24,7 +24,7 @@ export class Tally {
   }
 }
 
-/** Replicas being copied to stores, and how many more may be. */
+/** Counts the replicas being copied to stores, and limits them per store and in total. */
 export class Copies {
   readonly #max: number
   readonly #perStoreMax: number
@@ -36,13 +36,13 @@ export class Copies {
     this.#perStoreMax = perStoreMax
   }
 
-  /** Counts one that is under way. */
+  /** Counts a copy that is already in flight. */
   add(store: string): void {
     this.#sum++
     this.#byStore.set(store, (this.#byStore.get(store) ?? 0) + 1)
   }
 
-  /** Counts one more if there is room for it. */
+  /** Reserves a new copy. Returns false if a limit is reached. */
   take(store: string): boolean {
     if (this.#sum >= this.#max || (this.#byStore.get(store) ?? 0) >= this.#perStoreMax) return false
     this.add(store)
@@ -50,7 +50,7 @@ export class Copies {
   }
 }
 
-/** 1 for less than 1: a range without voters would be lost. */
+/** Rounds down to an odd number, but at least 1, because a range without voters would be lost. */
 export function oddAtMost(count: number): number {
   return Math.max(1, count % 2 === 0 ? count - 1 : count)
 }
@@ -60,7 +60,7 @@ interface Stores {
   learner: readonly string[]
 }
 
-/** By descriptor, which is never changed: asked for many times in one look. */
+/** Caches the result by descriptor, which is immutable. One planning round needs it many times. */
 const known = new WeakMap<RangeView['descriptor'], Stores>()
 
 export function storesOf(range: RangeView, role: 'voter' | 'learner'): readonly string[] {

@@ -6,12 +6,12 @@ import { CUT_BYTES_MAX } from '../range/boundary.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 import { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRules, serviceRules } from './rules.ts'
 
-/** A rule as operators set it and as it is kept: a name such as `services.inbox.voters`, and a text. */
+/** A rule as operators set it and as it is stored: a name such as `services.inbox.voters`, and its value as text. */
 export type RuleText = readonly [name: string, text: string]
 
 /**
- * The rules in force: the built-in ones with these in their place. Throws CONFIG_INVALID, naming the rule, where one
- * cannot be read or all together make no sense.
+ * Returns the default rules overridden by `texts`. Throws CONFIG_INVALID, naming the rule, if one is malformed or the
+ * combination is invalid.
  *
  *     enabled.merge = true      coolDownMs = 60000      services.dist.learnersOn = mqtt,dist
  *     services.inbox.preSplit = 61,6d    (keys in hexadecimal)
@@ -26,10 +26,10 @@ export function rulesFrom(texts: Iterable<RuleText>): Rules {
   return result
 }
 
-/** All rules with their texts, each of which {@link rulesFrom} reads back: those of these services too. */
+/** Returns all rules, including those of `services`, as texts that {@link rulesFrom} can parse. */
 export function textsFrom(rules: Rules, services: readonly string[]): RuleText[] {
   const switches = BALANCERS.map((name): RuleText => [`enabled.${name}`, String(isEnabled(rules, name))])
-  const figures = Object.entries(rules).flatMap(([name, value]): RuleText[] =>
+  const numbers = Object.entries(rules).flatMap(([name, value]): RuleText[] =>
     typeof value === 'number' ? [[name, String(value)]] : [],
   )
   const own = services.flatMap((service) =>
@@ -37,7 +37,7 @@ export function textsFrom(rules: Rules, services: readonly string[]): RuleText[]
       return [`services.${service}.${rule}`, textOf(value as ServiceRules[keyof ServiceRules])]
     }),
   )
-  return [...switches, ...figures, ...own]
+  return [...switches, ...numbers, ...own]
 }
 
 /**
@@ -65,7 +65,7 @@ function textOf(value: ServiceRules[keyof ServiceRules]): string {
 
 function setRule(rules: Rules, services: Record<string, Partial<ServiceRules>>, name: string, text: string): void {
   const [first = '', second = '', third = '', ...rest] = name.split('.')
-  if (rest.length > 0) refuse(name, 'is no rule')
+  if (rest.length > 0) refuse(name, 'does not exist')
   if (first === 'enabled' && BALANCERS.includes(second as BalancerName) && third === '') {
     if (text !== 'true' && text !== 'false') refuse(name, `is "${text}" and must be true or false`)
     rules.enabled[second as BalancerName] = text === 'true'
@@ -74,7 +74,7 @@ function setRule(rules: Rules, services: Record<string, Partial<ServiceRules>>, 
     services[second] = { ...services[second], [third]: value }
   } else if (second === '' && Object.hasOwn(RULES, first) && typeof RULES[first as keyof Rules] === 'number') {
     Object.assign(rules, { [first]: numberOf(name, text) })
-  } else refuse(name, 'is no rule')
+  } else refuse(name, 'does not exist')
 }
 
 function serviceValue(name: string, rule: keyof ServiceRules, text: string): ServiceRules[keyof ServiceRules] {
@@ -89,11 +89,11 @@ function numberOf(name: string, text: string): number {
 }
 
 function keyOf(name: string, text: string): Uint8Array {
-  if (!/^([0-9a-f]{2})+$/i.test(text)) refuse(name, `holds "${text}" and must hold keys in hexadecimal`)
-  if (text.length > 2 * CUT_BYTES_MAX) refuse(name, `holds a key of more than ${CUT_BYTES_MAX} bytes`)
+  if (!/^([0-9a-f]{2})+$/i.test(text)) refuse(name, `contains "${text}" and must be a list of keys in hexadecimal`)
+  if (text.length > 2 * CUT_BYTES_MAX) refuse(name, `contains a key of more than ${CUT_BYTES_MAX} bytes`)
   return Uint8Array.from(text.match(/../g)!, (pair) => Number.parseInt(pair, 16))
 }
 
 function refuse(name: string, why: string): never {
-  throw new BrokerError('CONFIG_INVALID', `Cannot balance by these rules: "${name}" ${why}`)
+  throw new BrokerError('CONFIG_INVALID', `Invalid balancer rule: "${name}" ${why}`)
 }

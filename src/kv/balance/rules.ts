@@ -1,45 +1,48 @@
 import { BrokerError } from '../../base/errors.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
-/** What balancers strive for, kept in the `meta` range. */
+/** The targets and limits of the balancers. They are stored in the meta range. */
 export interface Rules {
-  /** Switches; a balancer that is not named is on, except `merge`. `catch-up` finishes what others began: never off. */
+  /**
+   * Balancers are on by default, except `merge`. `catch-up` completes changes that others began, so it cannot be
+   * disabled.
+   */
   enabled: Partial<Record<BalancerName, boolean>>
-  /** By service; what is not named is as in {@link SERVICE_RULES}. */
+  /** Overrides of {@link SERVICE_RULES}, by service. */
   services: Readonly<Record<string, Partial<ServiceRules>>>
-  /** A store that is dead for longer is not expected back: its replicas are replaced. */
+  /** The replicas of a store that has been dead for this long are replaced. */
   replaceDeadAfterMs: number
-  /** A range that changed, or a leader that was elected, less long ago is left alone by whatever can wait. */
+  /** After a descriptor change or an election, non-urgent balancers leave the range alone for this long. */
   coolDownMs: number
-  /** Two cold neighbours are merged when neither has changed for so long. */
+  /** Two idle neighbours are merged only if neither has changed for this long. */
   mergeCoolDownMs: number
-  /** Replicas being copied at one time: in the cluster, and to one store. */
+  /** Maximum concurrent replica copies, in the cluster and to one store. */
   copiesMax: number
   copiesPerStoreMax: number
-  /** Proposals in one round, of all stores together, beside those that empty a draining store. */
+  /** Maximum proposals per round across all stores, not counting those of the `drain` balancer. */
   proposalsMax: number
-  /** A replica that is at most so many entries behind has caught up. */
+  /** A replica that lags by at most this many entries counts as caught up. */
   caughtUpEntries: number
-  /** A store with less free space gets neither replicas nor leaders; on a small disk two fifths of it are enough. */
+  /** A store with less free space gets no new replicas or leaders. On a small disk, 40 % free is sufficient. */
   freeBytesMin: number
-  /** Differences of replica or leader counts below max(2, this part of the mean) are left alone, in percent. */
+  /** Differences in replica or leader counts are tolerated below this percentage of the mean, and always below 2. */
   slackPercent: number
 }
 
 export interface ServiceRules {
-  /** Wished; there are never more than live stores, and always an odd number. */
+  /** The desired number of voters. The actual number is odd and limited by the number of live stores. */
   voters: number
-  /** Every store with one of these roles holds a replica: a learner, where it is no voter. */
+  /** Every store with one of these roles holds a replica, which is a learner unless it is a voter. */
   learnersOn: readonly string[]
-  /** A larger range is split in the middle. */
+  /** A range larger than this is split in the middle. */
   splitBytes: number
-  /** Commands and queries a second: a range with more is split where the service hints. */
+  /** A range with more commands and queries per second than this is split at the key that its service suggests. */
   splitLoad: number
-  /** No more ranges of this service than that, whatever their size or load. 1 = never split. */
+  /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */
   rangesMax: number
-  /** Keys that begin a range, ascending. */
+  /** Keys at which ranges are always split, in ascending order. */
   preSplit: readonly Uint8Array[]
-  /** Neighbours that are smaller together, and under a quarter of `splitLoad`, may be merged. */
+  /** Neighbours may be merged if together they are smaller than this and have under a quarter of `splitLoad`. */
   mergeBytes: number
 }
 
@@ -55,7 +58,7 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
-  // The cluster's own records are one small range: a copy more than a majority needs costs nothing.
+  // The meta range is a single small range, so extra voters cost almost nothing.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,
@@ -68,7 +71,7 @@ export const RULES: Rules = {
   slackPercent: 10,
 }
 
-/** Balancers that do nothing unless they are switched on. */
+/** Balancers that are disabled by default. */
 const OFF: readonly BalancerName[] = ['merge']
 
 export function isEnabled(rules: Rules, name: BalancerName): boolean {
@@ -79,12 +82,12 @@ export function serviceRules(rules: Rules, service: string): ServiceRules {
   return { ...SERVICE_RULES, ...rules.services[service] }
 }
 
-/** Throws CONFIG_INVALID, naming the rule, where a rule makes no sense or two would undo each other's work. */
+/** Throws CONFIG_INVALID, naming the rule, if a value is invalid or two rules would undo each other's work. */
 export function checkRules(rules: Rules): void {
   for (const name of Object.keys(rules.enabled)) {
-    if (!BALANCERS.includes(name as BalancerName)) refuse(`enabled.${name}`, `is none of ${BALANCERS.join(', ')}`)
+    if (!BALANCERS.includes(name as BalancerName)) refuse(`enabled.${name}`, `is not one of ${BALANCERS.join(', ')}`)
   }
-  if (rules.enabled['catch-up'] === false) refuse('enabled.catch-up', 'cannot be switched off')
+  if (rules.enabled['catch-up'] === false) refuse('enabled.catch-up', 'cannot be disabled')
   for (const [name, value] of Object.entries(rules)) {
     if (typeof value === 'number' && !(value >= 0)) refuse(name, `is ${value} and must be 0 or more`)
   }
@@ -105,9 +108,9 @@ function checkService(service: string, rules: ServiceRules): void {
   if (!(mergeBytes <= splitBytes / 2)) {
     refuse(`services.${service}.mergeBytes`, `is ${mergeBytes} and must not be above half of splitBytes`)
   }
-  if (preSplit.length >= rangesMax) refuse(`services.${service}.preSplit`, `makes more than ${rangesMax} ranges`)
+  if (preSplit.length >= rangesMax) refuse(`services.${service}.preSplit`, `creates more than ${rangesMax} ranges`)
 }
 
 function refuse(rule: string, why: string): never {
-  throw new BrokerError('CONFIG_INVALID', `Cannot balance by these rules: "${rule}" ${why}`)
+  throw new BrokerError('CONFIG_INVALID', `Invalid balancer rule: "${rule}" ${why}`)
 }

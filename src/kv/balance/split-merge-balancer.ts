@@ -3,35 +3,35 @@ import type { Survey } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
 import type { Step } from './replica-balancer.ts'
 
-/** Cuts where a rule says that a range begins. */
+/** Splits a range at a key from the `preSplit` rule. */
 export function preSplitStep(survey: Survey, range: RangeView): Step | null {
   if (!survey.ready(range) || !survey.arrived(range)) return null
   const key = survey.service(range).preSplit.find((candidate) => isInside(range, candidate))
-  if (key === undefined || !hasRoom(survey, range)) return null
-  return { action: { type: 'split', key }, reason: `a rule begins a range at ${shown(key)}` }
+  if (key === undefined || !reserveRange(survey, range)) return null
+  return { action: { type: 'split', key }, reason: `splitting at the preSplit key ${formatKey(key)}` }
 }
 
-/** Cuts a range with too many bytes in the middle. */
+/** Splits a range that is too large at its middle key. */
 export function sizeSplitStep(survey: Survey, range: RangeView): Step | null {
   const { splitBytes } = survey.service(range)
   const key = range.middleKey
-  if (range.sizeBytes <= splitBytes || !mayCut(survey, range, key)) return null
-  const reason = `it holds ${megabytes(range.sizeBytes)}, more than ${megabytes(splitBytes)}`
+  if (range.sizeBytes <= splitBytes || !maySplit(survey, range, key)) return null
+  const reason = `splitting because its size of ${megabytes(range.sizeBytes)} exceeds ${megabytes(splitBytes)}`
   return { action: { type: 'split', key }, reason }
 }
 
-/** Cuts a range with too much load where its service says that half of it lies before. */
+/** Splits an overloaded range at the key that, according to its service, divides the load in half. */
 export function loadSplitStep(survey: Survey, range: RangeView): Step | null {
   const { splitLoad } = survey.service(range)
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
-  // One store does no more with two ranges than with one.
-  if (load <= splitLoad || !canShare(survey, range) || !mayCut(survey, range, key)) return null
-  const reason = `it does ${Math.round(load)} commands and queries a second, more than ${splitLoad}`
+  // Splitting gains nothing if only one store can lead the parts.
+  if (load <= splitLoad || !canShare(survey, range) || !maySplit(survey, range, key)) return null
+  const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
   return { action: { type: 'split', key }, reason }
 }
 
-/** A cold range takes over its cold right neighbour, where the same stores hold both. */
+/** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
 export function mergeStep(survey: Survey, range: RangeView, right: RangeView | undefined): Step | null {
   if (right === undefined || !isCold(survey, range) || !isCold(survey, right)) return null
   const { mergeBytes, splitLoad, preSplit } = survey.service(range)
@@ -40,11 +40,11 @@ export function mergeStep(survey: Survey, range: RangeView, right: RangeView | u
   const bytes = range.sizeBytes + right.sizeBytes
   const load = range.writeLoad + range.queryLoad + right.writeLoad + right.queryLoad
   if (bytes >= mergeBytes || load >= splitLoad / 4 || membersOf(range) !== membersOf(right)) return null
-  const reason = `with its neighbour it holds ${megabytes(bytes)} and does ${Math.round(load)} commands and queries a second`
+  const reason = `merging with its right neighbour: together ${megabytes(bytes)} and ${Math.round(load)} requests per second`
   return { action: { type: 'merge', right: right.descriptor.id }, reason }
 }
 
-/** By range: the one that begins where it ends. */
+/** Maps each range id to the range that starts where it ends. */
 export function rightNeighbours(ranges: readonly RangeView[]): Map<string, RangeView> {
   const begins = new Map<string, RangeView>()
   const name = (service: string, key: Uint8Array) => `${service}\0${key.join()}`
@@ -60,23 +60,23 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
   return result
 }
 
-/** More than one store could lead its parts. */
+/** True if more than one store could lead the parts of a split. */
 function canShare(survey: Survey, { descriptor }: RangeView): boolean {
   return survey.stores.filter(({ id, roles }) => survey.alive(id) && roles.includes(descriptor.service)).length > 1
 }
 
-function mayCut(survey: Survey, range: RangeView, key: Uint8Array | null): key is Uint8Array {
-  return key !== null && survey.calm(range) && isInside(range, key) && hasRoom(survey, range)
+function maySplit(survey: Survey, range: RangeView, key: Uint8Array | null): key is Uint8Array {
+  return key !== null && survey.calm(range) && isInside(range, key) && reserveRange(survey, range)
 }
 
-/** Strictly, so that both sides hold keys. */
+/** True if the key is strictly inside the range, so that neither side of a split is empty. */
 function isInside(range: RangeView, key: Uint8Array): boolean {
   const { start, end } = range.descriptor
   if (key.length === 0 || (start !== undefined && compareBytes(key, start) <= 0)) return false
   return end === undefined || compareBytes(key, end) < 0
 }
 
-function hasRoom(survey: Survey, range: RangeView): boolean {
+function reserveRange(survey: Survey, range: RangeView): boolean {
   return survey.takeRange(range.descriptor.service)
 }
 
@@ -95,8 +95,8 @@ function megabytes(bytes: number): string {
   return `${(bytes / 2 ** 20).toFixed(1)} MiB`
 }
 
-/** A key for people: text where it is, bytes in hexadecimal where not. */
-function shown(key: Uint8Array): string {
+/** Formats a key for display: printable ASCII as is, other bytes in hexadecimal. */
+function formatKey(key: Uint8Array): string {
   let text = ''
   for (const byte of key)
     text += byte >= 32 && byte < 127 ? String.fromCharCode(byte) : `\\x${byte.toString(16).padStart(2, '0')}`

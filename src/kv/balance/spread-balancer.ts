@@ -4,7 +4,7 @@ import { crowding, least, leastCrowding } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
-/** Voters of one range in as many zones as there are: moves one out of a zone that holds more than its share. */
+/** Spreads a range's voters over zones, by moving one out of a zone that has more than its share. */
 export function zoneStep(survey: Survey, range: RangeView): Step | null {
   if (!survey.calm(range)) return null
   const { service } = range.descriptor
@@ -20,11 +20,14 @@ export function zoneStep(survey: Survey, range: RangeView): Step | null {
   ])
   if (best === undefined) return null
   const { from, to } = best
-  const zone = `zone "${survey.zone(from)}" holds ${voters.filter((id) => survey.zone(id) === survey.zone(from)).length}`
-  return swapStep(survey, range, from, to, `${zone} of ${voters.length} voters: ${from} gives way to ${to}`)
+  const zone = `zone "${survey.zone(from)}" has ${voters.filter((id) => survey.zone(id) === survey.zone(from)).length}`
+  return swapStep(survey, range, from, to, `${zone} of ${voters.length} voters: moving one from ${from} to ${to}`)
 }
 
-/** As many voters on one store as on another: of each service, and then of all. Never at the cost of zones. */
+/**
+ * Evens out the number of voters per store, first per service and then in total. It never worsens the spread over
+ * zones.
+ */
 export function spreadStep(survey: Survey, range: RangeView): Step | null {
   if (!survey.calm(range)) return null
   const { service } = range.descriptor
@@ -39,12 +42,15 @@ export function spreadStep(survey: Survey, range: RangeView): Step | null {
   ])
   if (best === undefined) return null
   const { from, to } = best
-  const counts = `${from} holds ${survey.voters.of(from, service)} voters of "${service}" and ${survey.voters.of(from)} in all`
-  const others = `${to} holds ${survey.voters.of(to, service)} and ${survey.voters.of(to)}`
-  return swapStep(survey, range, from, to, `${counts}, ${others}: one moves`)
+  const counts = `${from} has ${survey.voters.of(from, service)} voters of "${service}" and ${survey.voters.of(from)} in total`
+  const others = `${to} has ${survey.voters.of(to, service)} and ${survey.voters.of(to)}`
+  return swapStep(survey, range, from, to, `${counts}, ${others}: moving one`)
 }
 
-/** All pairs that may change places and are worth it. A voter whose store may be back soon is not moved for order. */
+/**
+ * Returns all voter moves that `better` accepts. A voter on a dead store is not moved for balance, since it may return
+ * soon.
+ */
 function swapsOf(
   survey: Survey,
   range: RangeView,
@@ -61,7 +67,9 @@ function swapsOf(
   return swaps
 }
 
-/** A learner that has caught up takes over at once; a new store becomes a learner first. */
+/**
+ * Returns the next step of a voter move. The target is first added as a learner, and promoted once it has caught up.
+ */
 function swapStep(survey: Survey, range: RangeView, from: string, to: string, reason: string): Step | null {
   const { service } = range.descriptor
   if (!holds(range, to)) {
@@ -73,11 +81,11 @@ function swapStep(survey: Survey, range: RangeView, from: string, to: string, re
   const voters = storesOf(range, 'voter')
   const rest = voters.filter((id) => id !== from)
   if (from === range.leaderStore) {
-    const heir = least(
+    const successor = least(
       rest.filter((id) => survey.usable(id) && survey.caughtUp(range, id)),
       (id) => [survey.leaders.of(id, service)],
     )
-    if (heir !== undefined) return { reason, action: { type: 'transfer', to: heir } }
+    if (successor !== undefined) return { reason, action: { type: 'transfer', to: successor } }
   }
   survey.voters.move(from, to, service)
   const changes: ReplicaChange[] = [
@@ -91,7 +99,7 @@ function swapped(voters: readonly string[], from: string, to: string): string[] 
   return voters.map((id) => (id === from ? to : id))
 }
 
-/** Ranges in the order in which they should give: those on the fullest stores first. */
+/** Sorts ranges so that those on the stores with the most voters, or the most leaders, come first. */
 export function fullestFirst(survey: Survey, ranges: readonly RangeView[], leaders: boolean): RangeView[] {
   const fullness = (range: RangeView) => {
     const { service } = range.descriptor

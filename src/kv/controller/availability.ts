@@ -6,16 +6,16 @@ import { hasMajority, isCutOff } from './quorum-check.ts'
 export interface NodeView {
   id: string
   name: string
-  /** Gossip reaches it. Its RPC links may still be down. */
+  /** The node is reachable by gossip. Its RPC links may still be down. */
   up: boolean
-  /** It has the `mqtt` role. */
+  /** The node has the `mqtt` role. */
   servesClients: boolean
   draining: boolean
-  /** It cannot take clients whatever the state of the others: it is loading routes, or its store has failed. */
+  /** The node cannot accept clients at all, because it is loading routes or its store has failed. */
   blocked: boolean
-  /** Its disk is nearly full or hangs, so it rejects writes that need space. */
+  /** The node's disk is nearly full or hangs, so it rejects writes that need space. */
   diskFull: boolean
-  /** Nodes that are up and that it cannot connect to. */
+  /** The live nodes that this node cannot connect to. */
   failedLinks: ReadonlySet<string>
   /** Ranges whose replica on this node has halted. */
   halted: ReadonlySet<string>
@@ -25,7 +25,7 @@ export interface RangeState {
   descriptor: RangeDescriptor
   /** The node that advertises itself as the leader, if any. */
   leader: string | null
-  /** It has had no leader for longer than an election takes. */
+  /** The range has had no leader for longer than an election takes. */
   stuck: boolean
 }
 
@@ -62,8 +62,8 @@ interface RatedRange extends RangeState {
 }
 
 /**
- * Works out which ranges each node can use. It is pure. All nodes that gossip with each other rank the same view in the
- * same way, so at least one of them finds no better node.
+ * Computes which ranges each node can use, without side effects. All nodes that gossip with each other rank the same
+ * view in the same way, so at least one of them finds no better node and stays ready.
  */
 export class Availability {
   readonly #view: ClusterView
@@ -79,7 +79,7 @@ export class Availability {
     this.#dataRanges = this.#ranges.filter(({ descriptor }) => descriptor.service !== 'cluster')
   }
 
-  /** Says why clients would do better on another node. Returns null if they would not. */
+  /** Returns the reason why another node would serve clients better, or null if none would. */
   betterElsewhere(): string | null {
     const own = this.#score(this.#self)
     if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
@@ -184,8 +184,9 @@ export class Availability {
   }
 
   /**
-   * Nodes that gossip does not reach may have crashed, or may be serving clients beyond a partition. A node cannot tell
-   * which, so the side that has the majority stays ready and any other side that lacks a range gives way.
+   * True if this node is on the minority side of a possible partition. Nodes that gossip does not reach may have
+   * crashed, or may be serving clients on the other side. A node cannot tell which, so the majority side stays ready,
+   * and any other side that lacks a range reports not ready.
    */
   #isMinority(): boolean {
     const { nodes, members, gaps } = this.#view

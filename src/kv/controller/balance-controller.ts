@@ -27,27 +27,27 @@ export interface KeeperOptions {
   tidings: Tidings
   clock: Clock
   log: Logger
-  /** Lives, and nothing is exchanged with it. */
+  /** True if the node is alive but excluded from RPC because of clock skew. */
   isApart(host: HostId): boolean
-  /** The link that carries Raft to it is open. */
+  /** True if the Raft link to the node is open. */
   isLinked(host: HostId): boolean
   leaderless(): Leaderless
   rules(): Rules
   meta(): MetaState
   zoneOf(host: HostRecord): string
   rolesOf(host: HostRecord): readonly string[]
-  /** Bytes, and where the middle lies. */
+  /** Returns the range's size and the key that splits it in half. */
   sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
   storeTiding(): StoreTiding
 }
 
 const ROUND_MS = 1_000
-/** After an action, or news of others: the next step need not wait for the round. */
-const SOON_MS = 100
-/** A change that is not done by then is no longer waited for: the next round sees what has become of it. */
+/** The delay of an early round, which follows a completed action or a new report from another node. */
+const EARLY_ROUND_MS = 100
+/** An action that takes longer is no longer awaited. The next round plans from whatever state it left. */
 const ACTION_MS_MAX = 30_000
-/** Between two looks at how far a drain is. */
-const DRAIN_LOOK_MS = 20
+/** The interval at which a drain checks its progress. */
+const DRAIN_POLL_MS = 20
 
 interface Load {
   commands: number
@@ -57,19 +57,19 @@ interface Load {
   queryLoad: number
 }
 
-/** A mean over about so long. */
+/** The time constant of the moving average of a range's load. */
 const LOAD_MS = 5_000
 
 /**
- * Looks after the ranges that this store leads, once a second: tells of them, and carries out this store's part of what
- * the balancers plan.
+ * The driver of the balancers. Once per second it gossips the state of the ranges that this store leads, runs the
+ * balancers, and executes their proposals for those ranges.
  */
 export class Keeper {
   readonly #options: KeeperOptions
   readonly #loads = new Map<string, Load>()
-  /** Ranges with an action under way, and since when. */
+  /** The start time of the action in flight, by range. */
   readonly #acting = new Map<string, number>()
-  readonly #forgotten = new Forgotten()
+  readonly #unknownStores = new Forgotten()
   #draining = false
   #stopTimer: (() => void) | null = null
   #nextMs = 0
@@ -78,7 +78,7 @@ export class Keeper {
 
   constructor(options: KeeperOptions) {
     this.#options = options
-    this.#unwatch = options.tidings.watch(() => this.#soon())
+    this.#unwatch = options.tidings.watch(() => this.#scheduleEarlyRound())
   }
 
   start(): void {
@@ -91,51 +91,54 @@ export class Keeper {
     this.#stopTimer?.()
   }
 
-  /** This store gives its leaders away, and gets none. */
+  /** True while this store transfers its leaderships away and accepts no new ones. */
   get draining(): boolean {
     return this.#draining
   }
 
-  /** Ranges that this store leads and another one could. */
+  /** The number of ranges that this store leads and could transfer to another voter. */
   get leadersToGive(): number {
-    return this.#toGive().length
+    return this.#transferable().length
   }
 
-  /** Balancers may give this store leaders again. */
+  /** Ends the drain, so that this store can lead ranges again. */
   endDrain(): void {
     this.#draining = false
-    this.#tell()
+    this.#publishReports()
   }
 
-  /** Gives this store's leaders to others, as far as there are any; resolves when none is left, or after `msMax`. */
+  /** Transfers this store's leaderships to other voters. Resolves when none is left to transfer, or after `msMax`. */
   drain(msMax: number): Promise<void> {
     const { clock } = this.#options
     const untilMs = clock.monotonic() + msMax
     this.#draining = true
-    this.#tell()
-    const asked = new Set<string>()
+    this.#publishReports()
+    const transferring = new Set<string>()
     return new Promise((resolve) => {
-      const look = (): void => {
-        const left = this.#toGive()
+      const poll = (): void => {
+        const left = this.#transferable()
         if (left.length === 0 || clock.monotonic() >= untilMs) return resolve()
         for (const range of left) {
-          if (asked.has(range.descriptor.id)) continue
-          asked.add(range.descriptor.id)
-          const again = () => asked.delete(range.descriptor.id)
-          this.#options.store.transfer(range.descriptor.id, heirOf(range)!).then(again, again)
+          if (transferring.has(range.descriptor.id)) continue
+          transferring.add(range.descriptor.id)
+          const again = () => transferring.delete(range.descriptor.id)
+          this.#options.store.transfer(range.descriptor.id, transferTargetOf(range)!).then(again, again)
         }
-        clock.after(DRAIN_LOOK_MS, look)
+        clock.after(DRAIN_POLL_MS, poll)
       }
-      look()
+      poll()
     })
   }
 
-  /** An operator changes the range: the balancers leave it alone, for a while. */
+  /** Keeps the balancers away from a range for up to {@link ACTION_MS_MAX}, while an operator changes it. */
   hold(range: string): void {
     this.#acting.set(range, this.#options.clock.monotonic())
   }
 
-  /** What balancers are shown. `self`: null for a dry run. */
+  /**
+   * Builds the cluster state that the balancers plan from.
+   * @param self this store, or null for a dry run of the whole plan
+   */
   landscape(self: string | null): Landscape {
     const { underlay, tidings, clock } = this.#options
     const hosts: { record: HostRecord; state: string; ageMs: number }[] = [
@@ -148,26 +151,27 @@ export class Keeper {
     const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
     const known = new Set<string>(hosts.map(({ record }) => record.id))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
-    const ranges: RangeView[] = tidings.ranges().map((heard) => ({
-      ...heard,
-      leaderStore: live.has(heard.leader) ? heard.leader : null,
-      busy: heard.busy || this.#acting.has(heard.descriptor.id),
+    const ranges: RangeView[] = tidings.ranges().map((reported) => ({
+      ...reported,
+      leaderStore: live.has(reported.leader) ? reported.leader : null,
+      busy: reported.busy || this.#acting.has(reported.descriptor.id),
     }))
     const leaderless = this.#options.leaderless()
     ranges.push(...leaderless.ranges.map(leaderlessView))
     const descriptors = ranges.map(({ descriptor }) => descriptor)
-    for (const [id, forMs] of this.#forgotten.look(this.#named(descriptors), known, clock.monotonic()))
-      stores.push(this.#forgottenView(id, forMs, descriptors))
+    for (const [id, forMs] of this.#unknownStores.look(this.#referencedStores(descriptors), known, clock.monotonic()))
+      stores.push(this.#unknownStoreView(id, forMs, descriptors))
     return { self, stores, ranges, gaps: leaderless.gaps }
   }
 
-  #toGive(): RangeStats[] {
-    return this.#led().filter((range) => heirOf(range) !== null)
+  #transferable(): RangeStats[] {
+    return this.#led().filter((range) => transferTargetOf(range) !== null)
   }
 
   /**
-   * A replica behind a broken link counts as not heard, seconds before Raft and gossip say so: a range that is handed to a
-   * node that has just died takes no writes for an election timeout.
+   * Returns the ranges that this store leads. A replica behind a broken link is marked as unreachable seconds before
+   * Raft or gossip notice, because transferring leadership to a node that has just died blocks writes for an election
+   * timeout.
    */
   #led(): RangeStats[] {
     const { store, isLinked } = this.#options
@@ -181,65 +185,65 @@ export class Keeper {
   #storeView({ record, state, ageMs }: { record: HostRecord; state: string; ageMs: number }): StoreView {
     const { tidings, underlay, zoneOf, rolesOf, storeTiding, meta, isApart } = this.#options
     const alive = state === 'alive' || state === 'suspect'
-    const told = record.id === underlay.self.id ? storeTiding() : tidings.store(record.id)
+    const report = record.id === underlay.self.id ? storeTiding() : tidings.store(record.id)
     return {
       id: record.id,
       zone: zoneOf(record),
       alive,
       deadForMs: alive ? 0 : ageMs,
       decommissioning: meta().members.get(record.id)?.leaving ?? false,
-      draining: record.id === underlay.self.id ? this.#draining : isApart(record.id) || (told?.draining ?? false),
+      draining: record.id === underlay.self.id ? this.#draining : isApart(record.id) || (report?.draining ?? false),
       roles: rolesOf(record),
-      // Who has not told yet gets nothing yet.
-      freeBytes: told?.freeBytes ?? 0,
-      diskBytes: told?.diskBytes ?? 0,
-      full: told?.full ?? false,
+      // A store that has not reported yet counts as having no free space, so it gets no replicas.
+      freeBytes: report?.freeBytes ?? 0,
+      diskBytes: report?.diskBytes ?? 0,
+      full: report?.full ?? false,
     }
   }
 
-  /** Stores that hold replicas, or that are to be written off when they hold none. */
-  #named(ranges: readonly RangeDescriptor[]): string[] {
+  /** Returns the stores that hold replicas or are being decommissioned. */
+  #referencedStores(ranges: readonly RangeDescriptor[]): string[] {
     const { meta } = this.#options
     const named = ranges.flatMap(({ replicas }) => replicas.map(({ store }) => store))
     for (const { host, leaving } of meta().members.values()) if (leaving) named.push(host)
     return named
   }
 
-  #forgottenView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
+  #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as HostId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
-    // What it held it had the role for.
+    // The roles of an unknown store are inferred from the replicas that it holds.
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
     return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
   }
 
   #round(): void {
     if (this.#stopped) return
-    this.#tell()
+    this.#publishReports()
     this.#act()
     this.#stopTimer?.()
     this.#nextMs = this.#options.clock.monotonic() + ROUND_MS
     this.#stopTimer = this.#options.clock.after(ROUND_MS, () => this.#round())
   }
 
-  #soon(): void {
+  #scheduleEarlyRound(): void {
     const { clock } = this.#options
-    if (this.#stopped || clock.monotonic() + SOON_MS >= this.#nextMs) return
+    if (this.#stopped || clock.monotonic() + EARLY_ROUND_MS >= this.#nextMs) return
     this.#stopTimer?.()
-    this.#nextMs = clock.monotonic() + SOON_MS
-    this.#stopTimer = clock.after(SOON_MS, () => this.#round())
+    this.#nextMs = clock.monotonic() + EARLY_ROUND_MS
+    this.#stopTimer = clock.after(EARLY_ROUND_MS, () => this.#round())
   }
 
-  #tell(): void {
+  #publishReports(): void {
     const { tidings, storeTiding } = this.#options
     tidings.tellStore({ ...storeTiding(), draining: this.#draining })
     const led = this.#led()
     const ids = new Set(led.map(({ descriptor }) => descriptor.id))
     for (const id of this.#loads.keys()) if (!ids.has(id)) this.#loads.delete(id)
-    tidings.tell(led.map((range) => this.#tidingOf(range)))
+    tidings.tell(led.map((range) => this.#reportOf(range)))
   }
 
-  #tidingOf(range: RangeStats): RangeTiding {
+  #reportOf(range: RangeStats): RangeTiding {
     const { writeLoad, queryLoad } = this.#loadOf(range)
     const { bytes, middle } = this.#options.sizeOf(range)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
@@ -272,27 +276,30 @@ export class Keeper {
     try {
       plan = balance(this.landscape(underlay.self.id), clock.now(), rules())
     } catch (error) {
-      log.error({ err: error }, 'The balancers cannot plan')
+      log.error({ err: error }, 'Range balancing failed')
       return
     }
-    for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#carryOut(proposal)
+    for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#execute(proposal)
   }
 
-  #carryOut(proposal: Proposal): void {
+  #execute(proposal: Proposal): void {
     const { store, log, clock } = this.#options
     const { range, balancer, reason, action } = proposal
     const current = store.ranges().find(({ descriptor }) => descriptor.id === range)
     if (current === undefined || !current.leads || !isEpoch(current, proposal)) return
     const sinceMs = clock.monotonic()
     this.#acting.set(range, sinceMs)
-    log.info({ range, balancer, action: action.type, hosts: hostsOf(action) }, `Range "${range}": ${reason}`)
+    log.info(
+      { range, balancer, action: action.type, hosts: hostsOf(action) },
+      `Rebalancing range "${range}": ${reason}`,
+    )
     const done = () => {
       if (this.#acting.get(range) === sinceMs) this.#acting.delete(range)
-      this.#soon()
+      this.#scheduleEarlyRound()
     }
     perform(store, proposal).then(done, (error: unknown) => {
       const why = error instanceof Error ? error.message : error
-      log.info({ range, balancer, reason: why }, `Range "${range}" did not follow a balancer: it is asked again`)
+      log.info({ range, balancer, reason: why }, `Rebalancing of range "${range}" failed: retrying`)
       done()
     })
   }
@@ -314,8 +321,8 @@ function leaderlessView(descriptor: RangeDescriptor): RangeView {
   }
 }
 
-/** The voter that lacks least; null: there is none that is heard. */
-function heirOf({ descriptor, lag, leads }: RangeStats): string | null {
+/** Returns the reachable voter with the least lag, as the target of a leadership transfer, or null. */
+function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null {
   if (!leads) return null
   let heir: string | null = null
   for (const { store, role } of descriptor.replicas) {
@@ -348,7 +355,7 @@ function perform(store: Store, { range, service, action }: Proposal): Promise<vo
   }
 }
 
-/** Whom it is about. */
+/** Returns the nodes that an action affects. */
 function hostsOf(action: Action): HostId[] {
   if (action.type === 'transfer') return [action.to as HostId]
   return action.type === 'change' ? action.changes.map(({ store }) => store as HostId) : []

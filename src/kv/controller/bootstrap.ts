@@ -11,30 +11,30 @@ export type MetaRanges = RangeClient<MetaCommand, MetaResponse, MetaQuery, MetaA
 export interface FoundingOptions {
   underlay: UnderlayPort
   meta: MetaRanges
-  /** As this node knows it. */
+  /** Returns this node's copy of the cluster metadata. */
   state(): MetaState
   clusterName: string
-  /** Of this process: higher than those of its host before it. */
+  /** This process's incarnation, which is higher than that of any earlier process of this node. */
   incarnation: number
   services: readonly string[]
-  /** Names of what this program can do. */
+  /** The feature gates that this release supports. */
   features: readonly string[]
-  /** All that a founder has to do is on disk. */
+  /** Called on the founder once the cluster's founding records are durable. */
   founded(): void
-  /** This node may never act in this cluster again. */
+  /** Called if the cluster permanently refuses this node. */
   banned(error: Error): void
   clock: Clock
   log: Logger
 }
 
-const AGAIN_MS = 1_000
-/** All records lie in one range. */
+const RETRY_MS = 1_000
+/** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * What a node writes into the `meta` range when it starts: the founder who the cluster is and that the first ranges are
- * there, each node that this process is the newest of its host. Tried until it is done: who cannot reach the range
- * cannot do anything else either.
+ * Writes a node's startup records to the meta range. The founder records the cluster's identity and its first ranges,
+ * and every node registers its new incarnation. It retries until it succeeds, because a node cannot work without the
+ * meta range.
  */
 export class Founding {
   readonly #options: FoundingOptions
@@ -44,7 +44,7 @@ export class Founding {
   #stopped = false
   #stopTimer: (() => void) | null = null
 
-  /** @param founds this node has created the first ranges */
+  /** @param founds returns true if this node created the first ranges */
   constructor(options: FoundingOptions, founds: () => boolean) {
     this.#options = options
     this.#founds = founds
@@ -54,7 +54,7 @@ export class Founding {
     return this.#done
   }
 
-  /** Begins, or begins again: in another cluster. */
+  /** Starts the registration. Call it again after joining a different cluster. */
   start(): void {
     this.#done = false
     if (!this.#running) void this.#run()
@@ -80,7 +80,7 @@ export class Founding {
     }
   }
 
-  /** False: not yet. */
+  /** Returns false if the write must be retried. */
   async #write(clusterId: string): Promise<boolean> {
     const { underlay, services, clusterName, features, incarnation, log } = this.#options
     const { id: host } = underlay.self
@@ -93,7 +93,7 @@ export class Founding {
       return await this.#register(host, incarnation, features)
     } catch (error) {
       if (!(error instanceof BrokerError) || error.code === 'CONFLICT' || error.code === 'NOT_AUTHORIZED') throw error
-      log.debug({ err: error }, 'The records of the cluster cannot be written yet')
+      log.debug({ err: error }, 'Cannot write the cluster metadata yet: retrying')
       return false
     }
   }
@@ -103,7 +103,7 @@ export class Founding {
     if (answer.type === 'done') return true
     const { reason, detail } = answer
     if (reason === 'not-founded') return false
-    const message = `Cannot take part in the cluster: ${detail}`
+    const message = `Cannot join the cluster: ${detail}`
     throw new BrokerError(reason === 'gone' ? 'NOT_AUTHORIZED' : 'CONFLICT', message)
   }
 
@@ -113,7 +113,7 @@ export class Founding {
 
   #pause(): Promise<void> {
     return new Promise((resolve) => {
-      this.#stopTimer = this.#options.clock.after(AGAIN_MS, resolve)
+      this.#stopTimer = this.#options.clock.after(RETRY_MS, resolve)
     })
   }
 }

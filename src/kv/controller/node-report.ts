@@ -1,8 +1,8 @@
 /** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
 export interface NodeReport {
-  /** It cannot take clients whatever the state of the others. */
+  /** The node cannot accept clients at all, regardless of the state of other nodes. */
   blocked: boolean
-  /** Nodes that are alive in gossip and that it cannot connect to. */
+  /** The nodes that are alive in gossip but that this node cannot connect to. */
   failedLinks: readonly string[]
   /** Ranges whose local replica has halted. */
   halted: readonly string[]

@@ -33,8 +33,8 @@ const TICK_MS = 500
 /** A link that is down for longer has failed. A restart or a single broken connection takes less. */
 const LINK_DOWN_MS = 2_000
 /**
- * Another node must be better for this long before this one fails its probe. A fault that hits all nodes, such as a shared
- * disk filling up, takes a moment to show in all reports.
+ * Another node must be better able to serve clients for this long before this node fails its readiness probe. A fault
+ * that hits all nodes, such as a shared disk filling up, takes a moment to show in all reports.
  */
 const GOSSIP_DELAY_MS = 3_000
 /** The links that clients depend on. The third kind carries only bulk transfers. */
@@ -91,7 +91,7 @@ export class Readiness implements MetricSource {
       if (living.some(({ roles }) => roles.includes(service))) continue
       // A new cluster's ranges wait on the founder until a node with the role joins. Such a cluster is still being set up.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
-      reasons.push({ part: service, message: `No node that lives has "${service}" among its node.roles: start one` })
+      reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
     const elsewhere = this.#lasting(availability.betterElsewhere())
     if (elsewhere !== null) blocking.push({ part: 'node', message: elsewhere })
@@ -123,7 +123,7 @@ export class Readiness implements MetricSource {
     return [...this.#options.store.health().filter(isStoreFailure), ...this.#checks.flatMap((check) => check())]
   }
 
-  /** Returns `reason` once there has been one for the whole grace period. */
+  /** Returns `reason` only after the condition has persisted for the whole grace period. */
   #lasting(reason: string | null): string | null {
     if (reason === null) {
       this.#worseSinceMs = null

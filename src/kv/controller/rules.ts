@@ -2,10 +2,10 @@ import { MATCHING, ROLES } from '../../cluster/roles.ts'
 import { checkRules, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 
-/** Section of the settings in the `meta` range that are rules of balancers, each a text under the rule's name. */
+/** The section of the meta range's settings that holds the balancer rules, each as text under the rule's name. */
 export const BALANCER_SECTION = 'balancer'
 
-/** Wished voters, by service, as the configuration says. */
+/** The configured number of voters for each service. */
 export interface Replication {
   dist: number
   inbox: number
@@ -14,18 +14,22 @@ export interface Replication {
 
 const decoder = new TextDecoder()
 
-/** What operators have set, above what this node's configuration says. Throws CONFIG_INVALID where it makes no sense. */
+/**
+ * Returns this node's configured rules, overridden by those that operators have set. Throws CONFIG_INVALID if they
+ * conflict.
+ */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
   return rulesFromTexts(replication, textsOf(state))
 }
 
-/** @param replication null: as if no configuration said anything */
+/** @param replication null to ignore the configuration */
 export function rulesFromTexts(replication: Replication | null, texts: readonly RuleText[]): Rules {
   const configured = replication === null ? [] : configuredTexts(replication)
   const own: RuleText[] = [
-    // Every node reads the cluster's own records from memory.
+    // Every node has a replica of the meta range, so that it can read the cluster metadata from memory.
     ['services.cluster.learnersOn', ROLES.join()],
-    // Messages are matched where they come in. A session's queue is pushed to it from wherever its range is led.
+    // Messages are matched on the node that receives them. Inboxes need no local replica, because their leader pushes
+    // messages.
     ['services.dist.learnersOn', MATCHING],
   ]
   const rules = rulesFrom([...configured, ...own, ...texts])

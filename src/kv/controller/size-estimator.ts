@@ -5,37 +5,41 @@ import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 
 export interface RangeSize {
   bytes: number
-  /** About as many bytes lie before it as behind; null: not known. */
+  /** The key that splits the range's bytes roughly in half; null if unknown. */
   middle: Uint8Array | null
 }
 
-interface Walk {
+interface Scan {
   descriptor: RangeDescriptor
-  /** Behind the last key that was counted. */
+  /** The key at which the scan continues. */
   from: Uint8Array | undefined
   bytes: number
-  /** Keys with the bytes before them: so many that the middle is near one. */
+  /** Sampled keys, each with the number of bytes before it. The middle is chosen among them. */
   marks: { key: Uint8Array; before: number }[]
   markEvery: number
 }
 
-/** A range is walked through only where its family holds more: before, it is taken for all of it. */
-const WALK_BYTES_MIN = 64 * 2 ** 20
-/** How long a measure holds. */
+/**
+ * Ranges are scanned only if their column family is larger than this. Below it, the family's size is used for each
+ * range.
+ */
+const SCAN_BYTES_MIN = 64 * 2 ** 20
+/** How long a range's measured size is cached. */
 const KEEP_MS = 10 * 60_000
-/** The same for a family, which is asked about for each of its ranges. */
+/** How long the size of a column family is cached. It is needed once for each of its ranges. */
 const FAMILY_MS = 1_000
-/** Work in one go, and the pause behind: half a percent of a core. */
+/** A background scan works for 2 ms and then pauses for 400 ms, which uses 0.5 % of a core. */
 const SLICE_MS = 2
 const SLICE_RECORDS = 512
 const PAUSE_MS = 400
-/** Where somebody waits for it. */
+/** The pause between slices when a caller is waiting for the result. */
 const URGENT_PAUSE_MS = 2
 const MARKS_MAX = 256
 
 /**
- * How large the ranges of this store are, and where their middle is. The engine knows it of families alone, so large
- * ranges are read through: slowly, in slices, each with a cursor of its own, so that nothing is held up.
+ * Estimates the size and the middle key of this store's ranges. The engine knows only the size of whole column
+ * families, so large ranges are scanned. A scan runs in short slices, each with its own cursor, so that it blocks
+ * nothing.
  */
 export class Sizes {
   readonly #engine: Engine
@@ -44,28 +48,28 @@ export class Sizes {
   readonly #families = new Map<ServiceName, { bytes: number; atMs: number }>()
   readonly #measured = new Map<string, RangeSize & { atMs: number; version: number }>()
   readonly #waiting: RangeDescriptor[] = []
-  #walk: Walk | null = null
+  #scan: Scan | null = null
   #stopTimer: (() => void) | null = null
   #stopped = false
 
-  /** @param cutNear where a cut near a key may lie; null: not there */
+  /** @param cutNear returns a valid split key near the given key, or null */
   constructor(engine: Engine, clock: Clock, cutNear: (service: ServiceName, key: Uint8Array) => Uint8Array | null) {
     this.#engine = engine
     this.#clock = clock
     this.#cutNear = cutNear
   }
 
-  /** As far as known now; what is not is looked for. */
+  /** Returns the current estimate, and schedules a scan if it is missing or stale. */
   of(descriptor: RangeDescriptor): RangeSize {
     const { id, service, epoch } = descriptor
     const bytes = this.#bytesOf(service)
     const known = this.#measured.get(id)
-    if (bytes < WALK_BYTES_MIN) {
+    if (bytes < SCAN_BYTES_MIN) {
       this.#measured.delete(id)
       return { bytes, middle: null }
     }
     const valid = known !== undefined && known.version === epoch.version
-    if (!valid || this.#clock.monotonic() - known.atMs > KEEP_MS) this.#ask(descriptor)
+    if (!valid || this.#clock.monotonic() - known.atMs > KEEP_MS) this.#scheduleScan(descriptor)
     return valid ? known : { bytes: 0, middle: null }
   }
 
@@ -78,14 +82,14 @@ export class Sizes {
     return bytes
   }
 
-  /** Reads the range through now, at the cost of a part of a core. */
+  /** Scans the range now, with short pauses, which uses a significant part of a core. */
   measure(descriptor: RangeDescriptor): Promise<RangeSize> {
-    const walk: Walk = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 1 }
+    const scan: Scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 1 }
     return new Promise((resolve) => {
       const go = (): void => {
         if (this.#stopped) return resolve({ bytes: 0, middle: null })
-        if (!this.#step(walk)) return void this.#clock.after(URGENT_PAUSE_MS, go)
-        resolve({ bytes: walk.bytes, middle: this.#middleOf(descriptor, walk.bytes, walk.marks) })
+        if (!this.#step(scan)) return void this.#clock.after(URGENT_PAUSE_MS, go)
+        resolve({ bytes: scan.bytes, middle: this.#middleOf(descriptor, scan.bytes, scan.marks) })
       }
       go()
     })
@@ -95,39 +99,39 @@ export class Sizes {
     this.#stopped = true
     this.#stopTimer?.()
     this.#waiting.length = 0
-    this.#walk = null
+    this.#scan = null
   }
 
-  #ask(descriptor: RangeDescriptor): void {
+  #scheduleScan(descriptor: RangeDescriptor): void {
     const same = (other: RangeDescriptor | undefined) => other?.id === descriptor.id
-    if (same(this.#walk?.descriptor) || this.#waiting.some(same)) return
+    if (same(this.#scan?.descriptor) || this.#waiting.some(same)) return
     this.#waiting.push(descriptor)
     this.#stopTimer ??= this.#clock.after(PAUSE_MS, () => this.#slice())
   }
 
   #slice(): void {
     this.#stopTimer = null
-    if (this.#walk === null) {
+    if (this.#scan === null) {
       const descriptor = this.#waiting.shift()
       if (descriptor === undefined) return
-      this.#walk = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 2 ** 20 }
+      this.#scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 2 ** 20 }
     }
-    if (this.#step(this.#walk)) this.#end(this.#walk)
+    if (this.#step(this.#scan)) this.#end(this.#scan)
     this.#stopTimer = this.#clock.after(PAUSE_MS, () => this.#slice())
   }
 
-  /** True at the end of the range. */
-  #step(walk: Walk): boolean {
-    const { service, end } = walk.descriptor
+  /** Scans one slice. Returns true at the end of the range. */
+  #step(scan: Scan): boolean {
+    const { service, end } = scan.descriptor
     const untilMs = this.#clock.monotonic() + SLICE_MS
-    const cursor = this.#engine.cursor(service, { start: walk.from, end })
+    const cursor = this.#engine.cursor(service, { start: scan.from, end })
     try {
       for (let records = 0; cursor.next(); records++) {
         if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) {
-          walk.from = new Uint8Array(cursor.key)
+          scan.from = new Uint8Array(cursor.key)
           return false
         }
-        this.#count(walk, cursor.key, cursor.value.length)
+        this.#count(scan, cursor.key, cursor.value.length)
       }
       return true
     } finally {
@@ -135,26 +139,26 @@ export class Sizes {
     }
   }
 
-  #count(walk: Walk, key: Uint8Array, valueBytes: number): void {
-    const last = walk.marks.at(-1)?.before ?? Number.NEGATIVE_INFINITY
-    if (walk.bytes - last >= walk.markEvery) {
-      walk.marks.push({ key: new Uint8Array(key), before: walk.bytes })
-      if (walk.marks.length > MARKS_MAX) {
-        walk.marks = walk.marks.filter((_, at) => at % 2 === 0)
-        walk.markEvery *= 2
+  #count(scan: Scan, key: Uint8Array, valueBytes: number): void {
+    const last = scan.marks.at(-1)?.before ?? Number.NEGATIVE_INFINITY
+    if (scan.bytes - last >= scan.markEvery) {
+      scan.marks.push({ key: new Uint8Array(key), before: scan.bytes })
+      if (scan.marks.length > MARKS_MAX) {
+        scan.marks = scan.marks.filter((_, at) => at % 2 === 0)
+        scan.markEvery *= 2
       }
     }
-    walk.bytes += key.length + valueBytes
+    scan.bytes += key.length + valueBytes
   }
 
-  #end({ descriptor, bytes, marks }: Walk): void {
-    this.#walk = null
+  #end({ descriptor, bytes, marks }: Scan): void {
+    this.#scan = null
     const middle = this.#middleOf(descriptor, bytes, marks)
     const { version } = descriptor.epoch
     this.#measured.set(descriptor.id, { bytes, middle, atMs: this.#clock.monotonic(), version })
   }
 
-  #middleOf({ service, start }: RangeDescriptor, bytes: number, marks: Walk['marks']): Uint8Array | null {
+  #middleOf({ service, start }: RangeDescriptor, bytes: number, marks: Scan['marks']): Uint8Array | null {
     for (const { key, before } of marks) {
       if (before < bytes / 2) continue
       const cut = this.#cutNear(service, key)

@@ -3,7 +3,7 @@ import type { RangeView } from '../balance/index.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { ByteReader, ByteWriter } from '../range/wire.ts'
 
-/** What a leader tells of its range: what balancers are shown of it, as far as it knows that itself. */
+/** A leader's report on its range: the fields of {@link RangeView} that the leader knows. */
 export interface RangeTiding
   extends Pick<
     RangeView,
@@ -12,29 +12,29 @@ export interface RangeTiding
   term: number
 }
 
-/** What a store tells of itself. */
+/** A store's report on its own disk and state. */
 export interface StoreTiding {
   freeBytes: number
-  /** 0 = not told, as by earlier versions. */
+  /** 0 if the report comes from a release that does not send it. */
   diskBytes: number
   full: boolean
   draining: boolean
 }
 
 const VERSION = 1
-/** Of replicas: more is a mistake, or no friend. */
+/** Maximum number of replicas in a report. A report with more is malformed. */
 const ITEMS_MAX = 256
 
-export function encodeRangeTiding(tiding: RangeTiding): Uint8Array {
+export function encodeRangeTiding(report: RangeTiding): Uint8Array {
   const writer = new ByteWriter(256)
   writer.u8(VERSION)
-  writer.bytes(encodeDescriptor(tiding.descriptor))
-  const { term, sizeBytes, writeLoad, queryLoad } = tiding
+  writer.bytes(encodeDescriptor(report.descriptor))
+  const { term, sizeBytes, writeLoad, queryLoad } = report
   for (const value of [term, sizeBytes, writeLoad, queryLoad]) writer.varint(Math.max(0, Math.round(value)))
-  writer.bytes(tiding.splitHint ?? new Uint8Array(0))
-  writer.bytes(tiding.middleKey ?? new Uint8Array(0))
-  writer.u8(tiding.busy ? 1 : 0)
-  const lag = Object.entries(tiding.lag)
+  writer.bytes(report.splitHint ?? new Uint8Array(0))
+  writer.bytes(report.middleKey ?? new Uint8Array(0))
+  writer.u8(report.busy ? 1 : 0)
+  const lag = Object.entries(report.lag)
   writer.varint(lag.length)
   for (const [store, entries] of lag) {
     writer.text(store)
@@ -43,7 +43,7 @@ export function encodeRangeTiding(tiding: RangeTiding): Uint8Array {
   return writer.finish()
 }
 
-/** Null: another version wrote it, or nobody. */
+/** Returns null if the report is malformed or has another format version. */
 export function decodeRangeTiding(bytes: Uint8Array): RangeTiding | null {
   return attempt(bytes, (reader) => {
     const descriptor = decodeDescriptor(new Uint8Array(reader.bytes()))
@@ -65,7 +65,7 @@ export function encodeStoreTiding({ freeBytes, diskBytes, full, draining }: Stor
   return writer.finish()
 }
 
-/** Null: another version wrote it, or nobody. */
+/** Returns null if the report is malformed or has another format version. */
 export function decodeStoreTiding(bytes: Uint8Array): StoreTiding | null {
   return attempt(bytes, (reader) => {
     const freeBytes = reader.varint()
@@ -75,8 +75,8 @@ export function decodeStoreTiding(bytes: Uint8Array): StoreTiding | null {
   })
 }
 
-/** What comes from another node never throws past this. */
-function attempt<Tiding>(bytes: Uint8Array, read: (reader: ByteReader) => Tiding): Tiding | null {
+/** Decodes input from another node, returning null instead of throwing. */
+function attempt<Report>(bytes: Uint8Array, read: (reader: ByteReader) => Report): Report | null {
   try {
     const reader = new ByteReader(bytes)
     return reader.u8() === VERSION ? read(reader) : null
@@ -87,7 +87,7 @@ function attempt<Tiding>(bytes: Uint8Array, read: (reader: ByteReader) => Tiding
 
 function count(reader: ByteReader): number {
   const items = reader.varint()
-  if (items > ITEMS_MAX) throw new BrokerError('INVALID_ARGUMENT', `${items} items are more than ${ITEMS_MAX}`)
+  if (items > ITEMS_MAX) throw new BrokerError('INVALID_ARGUMENT', `${items} items exceed the limit of ${ITEMS_MAX}`)
   return items
 }
 

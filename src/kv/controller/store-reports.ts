@@ -11,56 +11,59 @@ import {
   type StoreTiding,
 } from './store-report-codec.ts'
 
-/** A range as its leader tells it, and since when it has told so. */
+/** A leader's report on its range, with the time since this node saw its descriptor and its leader change. */
 export interface HeardRange extends RangeTiding {
   leader: HostId
   changedForMs: number
   ledForMs: number
 }
 
-interface Memory {
+interface ChangeTimes {
   epoch: string
   term: number
   changedMs: number
   ledMs: number
 }
 
-interface Told {
+interface PublishedReport {
   tiding: RangeTiding
   toldMs: number
 }
 
 const RANGE = 'range/'
 const STORE = 'store'
-/** What is not urgent is told so often at most: each word goes to every node. */
-const NEWS_MS = 10_000
-/** Entries: a replica that lags by less counts as caught up by everybody. */
+/** The minimum interval between non-urgent reports, because each report is gossiped to every node. */
+const REPORT_INTERVAL_MS = 10_000
+/** A replica that lags by at most this many entries counts as caught up. */
 export const LAG_SMALL = 1_000
 
-/** What the stores of the cluster tell of themselves and of their ranges, over the overlay: hints, and late. */
+/**
+ * Publishes and collects, over the gossip overlay, the reports of all stores about themselves and the ranges they lead.
+ * The reports are only hints and may be stale.
+ */
 export class Tidings {
   readonly #keys: Keys
   readonly #clock: Clock
-  readonly #own = new Map<string, Told>()
-  readonly #memories = new Map<string, Memory>()
+  readonly #own = new Map<string, PublishedReport>()
+  readonly #changeTimes = new Map<string, ChangeTimes>()
   readonly #unwatch: () => void
   #ownStore = ''
   #watcher = () => {}
-  /** By range; null: something changed since. */
-  #heard: Map<string, { leader: HostId; tiding: RangeTiding }> | null = null
-  readonly #landscapes = new Map<ServiceName, RangeDescriptor[]>()
+  /** The latest report of each range, cached. Null after a change. */
+  #latest: Map<string, { leader: HostId; tiding: RangeTiding }> | null = null
+  readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
 
   constructor(keys: Keys, clock: Clock) {
     this.#keys = keys
     this.#clock = clock
     this.#unwatch = keys.watch(RANGE, () => {
-      this.#heard = null
-      this.#landscapes.clear()
+      this.#latest = null
+      this.#rangesByService.clear()
       this.#watcher()
     })
   }
 
-  /** One watcher: told of each change. The returned function ends it. */
+  /** Sets the single watcher that is called on every change. Returns a function that removes it. */
   watch(watcher: () => void): () => void {
     this.#watcher = watcher
     return () => {
@@ -68,15 +71,15 @@ export class Tidings {
     }
   }
 
-  /** Tells of all ranges that this store leads, and of no others. */
+  /** Publishes reports for the ranges that this store leads, and withdraws those for any other range. */
   tell(ranges: readonly RangeTiding[]): void {
     const nowMs = this.#clock.monotonic()
     const led = new Set<string>()
     for (const tiding of ranges) {
       const { id } = tiding.descriptor
       led.add(id)
-      const told = this.#own.get(id)
-      if (told !== undefined && !isNews(told.tiding, tiding, nowMs - told.toldMs)) continue
+      const published = this.#own.get(id)
+      if (published !== undefined && !needsPublishing(published.tiding, tiding, nowMs - published.toldMs)) continue
       this.#own.set(id, { tiding, toldMs: nowMs })
       this.#keys.set(RANGE + id, encodeRangeTiding(tiding))
     }
@@ -88,46 +91,49 @@ export class Tidings {
   }
 
   tellStore(store: StoreTiding): void {
-    // Free space to a sixteenth of a GiB: a store that is written to would tell anew each second.
+    // Round free space to 64 MiB, or a store that is being written to would publish a new report every second.
     const rounded = { ...store, freeBytes: Math.floor(store.freeBytes / 2 ** 26) * 2 ** 26 }
-    const said = JSON.stringify(rounded)
-    if (said === this.#ownStore) return
-    this.#ownStore = said
+    const serialized = JSON.stringify(rounded)
+    if (serialized === this.#ownStore) return
+    this.#ownStore = serialized
     this.#keys.set(STORE, encodeStoreTiding(rounded))
   }
 
-  /** What that host tells of its store; null: nothing, or nothing that is understood. */
+  /** Returns a node's store report, or null if it has none or the format is unknown. */
   store(host: HostId): StoreTiding | null {
     const bytes = this.#keys.get(host, STORE)
     return bytes === null ? null : decodeStoreTiding(bytes)
   }
 
-  /** Hosts that have told of a store. */
+  /** Returns the nodes that have published a store report. */
   stores(): HostId[] {
     return this.#keys.entries(STORE).map(({ host }) => host)
   }
 
-  /** All ranges of a service that somebody leads. The same array until something changes. */
+  /** Returns all ranges of a service that have a leader. The array stays the same until something changes. */
   landscape(service: ServiceName): readonly RangeDescriptor[] {
-    let known = this.#landscapes.get(service)
+    let known = this.#rangesByService.get(service)
     if (known === undefined) {
       known = [...this.#ranges().values()]
         .map(({ tiding }) => tiding.descriptor)
         .filter((descriptor) => descriptor.service === service)
-      this.#landscapes.set(service, known)
+      this.#rangesByService.set(service, known)
     }
     return known
   }
 
-  /** As the balancers see them. Call it now and then: how long something lasts is measured by it. */
+  /**
+   * Returns the ranges for the balancers. Call it regularly, because changes are timestamped when this method first
+   * sees them.
+   */
   ranges(): HeardRange[] {
     const nowMs = this.#clock.monotonic()
-    const heard = [...this.#ranges().entries()].map(([id, { leader, tiding }]) => {
-      const { changedMs, ledMs } = this.#remember(id, tiding, nowMs)
+    const reported = [...this.#ranges().entries()].map(([id, { leader, tiding }]) => {
+      const { changedMs, ledMs } = this.#trackChanges(id, tiding, nowMs)
       return { ...tiding, leader, changedForMs: nowMs - changedMs, ledForMs: nowMs - ledMs }
     })
-    for (const id of this.#memories.keys()) if (!this.#ranges().has(id)) this.#memories.delete(id)
-    return heard
+    for (const id of this.#changeTimes.keys()) if (!this.#ranges().has(id)) this.#changeTimes.delete(id)
+    return reported
   }
 
   stop(): void {
@@ -135,27 +141,27 @@ export class Tidings {
   }
 
   #ranges(): Map<string, { leader: HostId; tiding: RangeTiding }> {
-    if (this.#heard !== null) return this.#heard
-    const heard = new Map<string, { leader: HostId; tiding: RangeTiding }>()
+    if (this.#latest !== null) return this.#latest
+    const reported = new Map<string, { leader: HostId; tiding: RangeTiding }>()
     for (const { host, value } of this.#keys.entries(RANGE)) {
       const tiding = decodeRangeTiding(value)
       if (tiding === null) continue
       const { id } = tiding.descriptor
-      const known = heard.get(id)
-      // Who led before may not have heard of it yet.
-      if (known === undefined || known.tiding.term < tiding.term) heard.set(id, { leader: host, tiding })
+      const known = reported.get(id)
+      // A deposed leader may still advertise the range, so the highest term wins.
+      if (known === undefined || known.tiding.term < tiding.term) reported.set(id, { leader: host, tiding })
     }
-    this.#heard = heard
-    return heard
+    this.#latest = reported
+    return reported
   }
 
-  #remember(id: string, { descriptor, term }: RangeTiding, nowMs: number): Memory {
+  #trackChanges(id: string, { descriptor, term }: RangeTiding, nowMs: number): ChangeTimes {
     const { version, confVersion } = descriptor.epoch
     const epoch = `${version}/${confVersion}`
-    let memory = this.#memories.get(id)
+    let memory = this.#changeTimes.get(id)
     if (memory === undefined) {
       memory = { epoch, term, changedMs: nowMs, ledMs: nowMs }
-      this.#memories.set(id, memory)
+      this.#changeTimes.set(id, memory)
     }
     if (memory.epoch !== epoch) Object.assign(memory, { epoch, changedMs: nowMs })
     if (memory.term !== term) Object.assign(memory, { term, ledMs: nowMs })
@@ -163,12 +169,15 @@ export class Tidings {
   }
 }
 
-/** Whether others should hear of it now: what decides about replicas at once, figures now and then. */
-function isNews(before: RangeTiding, now: RangeTiding, ageMs: number): boolean {
+/**
+ * True if a report should be published now. Changes that affect replica placement always are; size and load are rate
+ * limited.
+ */
+function needsPublishing(before: RangeTiding, now: RangeTiding, ageMs: number): boolean {
   const epoch = ({ descriptor: { epoch } }: RangeTiding) => `${epoch.version}/${epoch.confVersion}`
   if (epoch(before) !== epoch(now) || before.term !== now.term || before.busy !== now.busy) return true
   if (caughtUp(before) !== caughtUp(now)) return true
-  if (ageMs < NEWS_MS) return false
+  if (ageMs < REPORT_INTERVAL_MS) return false
   return (
     differs(before.sizeBytes, now.sizeBytes, 2 ** 20) ||
     differs(before.writeLoad, now.writeLoad, 50) ||
@@ -185,7 +194,7 @@ function caughtUp({ lag }: RangeTiding): string {
     .join()
 }
 
-/** By more than a quarter, and by more than `least`. */
+/** True if the values differ by more than a quarter and by more than `least`. */
 function differs(before: number, now: number, least: number): boolean {
   return Math.abs(before - now) > Math.max(least, before / 4)
 }

@@ -1,16 +1,18 @@
 /**
- * Stores that somebody names and gossip knows no more: dead for a day, or since before all others began. Their replicas still
- * count for majorities, so that balancers must go on seeing them as dead, to replace them.
+ * Tracks stores that ranges still refer to but gossip no longer knows, because they have been dead for a day or since
+ * before all other nodes restarted. Their replicas still count towards quorums, so the balancers must see them as dead
+ * in order to replace them.
  */
 export class Forgotten {
-  /** When each was missed first. */
+  /** When each store was first found missing. */
   readonly #sinceMs = new Map<string, number>()
 
   /**
-   * How long each has been missed, in milliseconds. Who has just begun knows little of others: only that it lasts counts.
-   * @param named stores that hold replicas, or are being decommissioned
+   * Returns how long each unknown store has been missing, in ms. The duration matters because a node that has just
+   * started does not know its peers yet.
+   * @param named stores that hold replicas or are being decommissioned
    * @param known stores that gossip knows
-   * @param nowMs monotonic
+   * @param nowMs monotonic time
    */
   look(named: Iterable<string>, known: ReadonlySet<string>, nowMs: number): Map<string, number> {
     const missed = new Map<string, number>()

@@ -1,8 +1,8 @@
 import type { Bounds } from './engine.ts'
 
-/** Byte strings as keys: unsigned, lexicographic, a prefix before its extensions: the order of RocksDB's default. */
+/** Keys are ordered like RocksDB's default comparator: by unsigned bytes, with a prefix before its extensions. */
 
-/** Negative, zero or positive, as `a` sorts before, with or after `b`. */
+/** Returns a negative number, zero or a positive number if `a` sorts before, equal to or after `b`. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const shared = a.length < b.length ? a.length : b.length
   for (let i = 0; i < shared; i++) {
@@ -12,32 +12,32 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length
 }
 
-/** Whether `key` lies in [start, end); undefined is open. */
+/** True if `key` is in [start, end). An undefined bound is unlimited. */
 export function within(key: Uint8Array, bounds: { start?: Uint8Array | undefined; end?: Uint8Array | undefined }) {
   if (bounds.start !== undefined && compareBytes(key, bounds.start) < 0) return false
   return bounds.end === undefined || compareBytes(key, bounds.end) < 0
 }
 
-/** The later of two inclusive starts; undefined is open. */
+/** Returns the later of two inclusive start keys. Undefined is unlimited. */
 export function laterStart(a: Uint8Array | undefined, b: Uint8Array | undefined): Uint8Array | undefined {
   if (a === undefined) return b
   if (b === undefined) return a
   return compareBytes(a, b) >= 0 ? a : b
 }
 
-/** The earlier of two exclusive ends; undefined is open. */
+/** Returns the earlier of two exclusive end keys. Undefined is unlimited. */
 export function earlierEnd(a: Uint8Array | undefined, b: Uint8Array | undefined): Uint8Array | undefined {
   if (a === undefined) return b
   if (b === undefined) return a
   return compareBytes(a, b) <= 0 ? a : b
 }
 
-/** Whether any key lies in both. */
+/** True if the two key ranges overlap. */
 export function overlaps(a: Bounds, b: Bounds): boolean {
   return startsBefore(a, b) && startsBefore(b, a)
 }
 
-/** What is left of `whole` beside all `parts`. */
+/** Returns the sections of `whole` that none of `parts` covers. */
 export function subtract(whole: Bounds, parts: readonly Bounds[]): Bounds[] {
   let left: Bounds[] = [{ start: whole.start, end: whole.end }]
   for (const part of parts) left = left.flatMap((each) => (overlaps(each, part) ? around(each, part) : [each]))
@@ -61,8 +61,8 @@ function startsBefore(a: Bounds, b: Bounds): boolean {
 }
 
 /**
- * A number of 30 bits for maps of keys, a small integer: without a string for each key. Equal keys have the same one;
- * others may have it too. By MurmurHash3's steps.
+ * Returns a 30-bit hash of a key, based on MurmurHash3's mixing steps. It fits a V8 small integer, so it can be used as
+ * a Map key without creating a string. Callers must handle collisions.
  */
 export function hashOfKey(key: Uint8Array): number {
   let hash = key.length

@@ -1,45 +1,49 @@
 /**
- * The storage that ranges stand on: ordered keys in column families, atomic numbered batches.
+ * The key-value storage beneath the ranges: ordered keys in column families, written in atomic, numbered batches.
  *
- * Reads are synchronous and see every landed batch. Writes are grouped: many batches share one fdatasync.
- * Keys and values are owned by the engine once written: the caller never changes them afterwards, and never changes
- * what it read.
+ * Reads are synchronous and see every completed write. Writes are grouped, so that many batches share one fdatasync.
+ * Keys and values are immutable: the caller must not modify them after writing or reading them.
  */
 export interface Engine {
-  /** False: nothing survives the process, so a store need not write what only a restart would read. */
+  /** False if nothing survives the process, so that a store can skip writes that only a restart would read. */
   readonly persistent: boolean
   /** The value of `key`, or undefined. */
   get(family: Family, key: Uint8Array): Uint8Array | undefined
-  /** Opens a cursor over [start, end); it sees the state of the moment it was opened. Close it. */
+  /** Opens a cursor over a snapshot of [start, end). The caller must close it. */
   cursor(family: Family, bounds: Bounds): Cursor
-  /** Brings keys from the disk into memory, so that a cursor does not wait for them. Never rejects. Null: not worth it. */
+  /**
+   * Loads keys into memory, so that a cursor does not block on the disk. Never rejects. Returns null if it is not
+   * worthwhile.
+   */
   prefetch?(family: Family, scan: Scan): Promise<void> | null
   /**
-   * Lands all writes of the batch or none, in the order of the calls; they are readable when it resolves, and durable
-   * as {@link Batch.sync} says. A rejection means that the disk failed: the engine takes no further batch.
+   * Writes a batch atomically, in call order. When the promise resolves, the batch is readable and, with
+   * {@link Batch.sync}, durable. A rejection means that the disk failed, and the engine accepts no further batches.
    */
   write(batch: Batch): Promise<void>
-  /** Number of the last durable batch; 0 before the first. */
+  /** The sequence number of the last durable batch; 0 before the first. */
   durable(): number
-  /** Counts for metrics, and what refusal by free space needs. */
+  /** Returns counters for metrics, and the free space and backlog for admission control. */
   stats(): EngineStats
-  /** Approximate bytes of a family's keys and values. Reads some of them: not for every turn. */
+  /**
+   * Returns the approximate size of a family's keys and values. It reads some of them, so do not call it on a hot path.
+   */
   bytes(family: Family): number
-  /** Waits for writes under way, then releases everything. Idempotent. */
+  /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>
 }
 
-/** Column families: fixed, few. */
+/** The fixed set of column families. */
 export type Family = 'raft' | 'meta' | 'dist' | 'inbox' | 'retain' | 'cluster'
 export const FAMILIES: readonly Family[] = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster']
 
-/** Start inclusive, end exclusive; undefined is open. */
+/** A key range with an inclusive start and an exclusive end. An undefined bound is unlimited. */
 export interface Bounds {
   start?: Uint8Array | undefined
   end?: Uint8Array | undefined
 }
 
-/** The first keys of [start, end), until there are so many, or their values have so many bytes. */
+/** The first keys of [start, end), limited by their number and by the total size of their values. */
 export interface Scan {
   start: Uint8Array
   end: Uint8Array
@@ -47,14 +51,17 @@ export interface Scan {
   bytesMax: number
 }
 
-/** Positions in key order. `key` and `value` are valid while `valid` is true, until the next move. */
+/** An iterator in key order. `key` and `value` are usable while `valid` is true, until the next move. */
 export interface Cursor {
   readonly valid: boolean
   readonly key: Uint8Array
   readonly value: Uint8Array
-  /** To the first key >= `key` within the bounds. A new cursor stands before the first: seek or next first. */
+  /**
+   * Moves to the first key >= `key` within the bounds. A new cursor is before the first key, so call this or `next`
+   * first.
+   */
   seek(key: Uint8Array): boolean
-  /** To the last key < `key` within the bounds; undefined = the last of all. */
+  /** Moves to the last key < `key` within the bounds, or to the very last one if `key` is undefined. */
   seekBefore(key?: Uint8Array): boolean
   next(): boolean
   close(): void
@@ -67,29 +74,35 @@ export type Write =
 
 export interface Batch {
   writes: { family: Family; write: Write }[]
-  /** True: resolves only after fdatasync. False: resolves once readable; durable with the next synced batch. */
+  /**
+   * If true, the write resolves after an fdatasync. If false, it resolves once readable, and the next synced batch
+   * makes it durable.
+   */
   sync: boolean
 }
 
 export interface EngineStats {
-  /** Free bytes of the disk; Infinity in memory. */
+  /** Free disk space; Infinity for the memory engine. */
   freeBytes: number
-  /** Size of the disk; absent in memory. */
+  /** The size of the disk; absent for the memory engine. */
   diskBytes?: number
   batches: number
   syncs: number
-  /** What the disk is behind with; absent in memory. */
+  /** The disk's backlog; absent for the memory engine. */
   pressure?: EnginePressure
 }
 
-/** Signs that writes come faster than the disk takes them: a store answers OVERLOADED before the engine stalls. */
+/**
+ * Signs that writes arrive faster than the disk can take them. A store uses them to return OVERLOADED before the engine
+ * stalls.
+ */
 export interface EnginePressure {
-  /** Files that wait for compaction, of the family that has most: RocksDB slows writes down at 20, stops them at 36. */
+  /** The highest number of level 0 files in any family. RocksDB slows writes at 20 and stops them at 36. */
   level0Files: number
-  /** Their bytes, all families. */
+  /** The size of the level 0 files of all families. */
   level0Bytes: number
-  /** The engine slows writes down or has stopped them. */
+  /** True if the engine is delaying writes or has stopped them. */
   stalled: boolean
-  /** How long the oldest write has been under way, in milliseconds. */
+  /** How long the oldest write has been in flight, in ms. */
   oldestWriteMs: number
 }

@@ -1,14 +1,17 @@
-/** From a holder to its range's leader. May be lost, late, doubled and overtaken, as all of these. */
+/**
+ * A lease request from a holder to its range's leader. Like all lease messages, it may be lost, delayed, duplicated or
+ * reordered.
+ */
 export interface Ask {
-  /** Who asks: a host, or a replica of one. */
+  /** The requesting node or replica. */
   holder: string
-  /** Of the holder: another one after each start of its process. */
+  /** The holder's incarnation, which changes with every start of its process. */
   incarnation: number
-  /** Number of this ask, in this incarnation. */
+  /** The sequence number of this request within the incarnation. */
   ask: number
-  /** What the holder has applied: of a match replica; else 0. */
+  /** For a match lease, the holder's applied index. Otherwise 0. */
   applied: number
-  /** Version of the range's boundary, as the holder knows it: of a node; else 0. */
+  /** For a node lease, the version of the range's boundaries that the holder knows. Otherwise 0. */
   version: number
 }
 
@@ -17,9 +20,9 @@ export interface Granted {
   holder: string
   incarnation: number
   ask: number
-  /** The lease counts once this index is applied. */
+  /** The lease is valid once the holder has applied this index. */
   index: number
-  /** From the moment of asking, on the holder's clock. */
+  /** The lease's duration, counted on the holder's clock from when it sent the request. */
   forMs: number
 }
 
@@ -29,22 +32,23 @@ export interface Refused {
   incarnation: number
   ask: number
   /**
-   * `not-ready`: ask again, or somebody else. `version`: the boundary is another one by now: look at the landscape.
-   * `fenced`: this incarnation is held for gone, and never acts again in this cluster.
+   * - `not-ready`: retry, possibly with another leader.
+   * - `version`: the range's boundaries have changed, so look the range up again.
+   * - `fenced`: this incarnation is fenced and must never serve sessions in this cluster again.
    */
   reason: 'not-ready' | 'version' | 'fenced'
 }
 
 export type Answer = Granted | Refused
 
-/** From a match replica to its range's leader, when it has applied more. */
+/** Sent by a match lease holder to the leader when its applied index advances. */
 export interface AppliedReport {
   holder: string
   incarnation: number
   applied: number
 }
 
-/** A process of a host, as entries and leases name it. */
+/** Identifies one incarnation of a node in Raft entries and leases. */
 export interface NodeIncarnation {
   host: string
   incarnation: number

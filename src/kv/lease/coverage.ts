@@ -1,6 +1,6 @@
 import { compareBytes } from '../engine/bytes.ts'
 
-/** A range's boundary as the holder has applied it, and whether the holder has a lease on it. */
+/** A range's boundaries as the holder has applied them, and whether the holder has a valid lease on it. */
 export interface Span {
   /** Inclusive; undefined = from the first key. */
   start?: Uint8Array | undefined
@@ -10,12 +10,12 @@ export interface Span {
 }
 
 /**
- * Whether ranges with leases hold every key of [start, end): a tenant's routes, say. Only then is a match in this node's
- * table a match in the cluster's.
+ * True if the leased ranges cover every key of [start, end), such as all routes of a tenant. Only then does a match
+ * against the local table give the same result as one against the whole cluster's.
  */
 export function tiles(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   let at = start
-  // Each pass gets further by one span at least, so their order does not matter.
+  // Each pass advances by at least one span, so the spans need not be sorted.
   for (let passes = 0; passes <= spans.length; passes++) {
     let reached: Uint8Array | undefined = at
     for (const span of spans) {

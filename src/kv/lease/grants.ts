@@ -2,100 +2,102 @@ import { assert } from '../../base/assert.ts'
 import { checkOptions, grantMaxMs, type LeaseOptions, onLeadersClock } from './options.ts'
 
 interface Grant {
-  /** The holder counts it once this index is applied. */
+  /** The lease is valid once the holder has applied this index. */
   index: number
-  /** On the leader's clock: has ended by then. */
+  /** The latest time at which the lease can expire, on the leader's clock. */
   endMs: number
 }
 
-/** Of one holder. It asks but a few times in the time of one lease. */
+/** Maximum grants tracked per holder. A holder renews only a few times within one lease period. */
 const GRANTS_MAX = 16
 
 /**
- * The leases that one leader gave out in one term, and those that leaders before it may have given out.
+ * Tracks the leases that a leader granted in its term, and waits out those that earlier leaders may have granted.
  *
- * No lease runs longer than {@link grantMaxMs} after the sending of a heartbeat that a majority acknowledged. Whoever
- * becomes leader later was voted for by one of those after it had acknowledged; so by `leaseMs` after that, on the new
- * leader's clock, all leases of the old one have ended.
+ * No lease extends more than {@link grantMaxMs} past the send time of a heartbeat that a quorum acknowledged. Any later
+ * leader needs a vote from that quorum, cast after the acknowledgement. So `leaseMs` after its election, on its own
+ * clock, all leases of earlier leaders have expired.
  */
 export class Grants {
   readonly options: LeaseOptions
-  /** Leases of others, given out by then, may run still. */
+  /** Other leaders may have granted leases up to this time. */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
   #confirmedMs = Number.NEGATIVE_INFINITY
-  #doubtMs = Number.NEGATIVE_INFINITY
+  #stalledMs = Number.NEGATIVE_INFINITY
   #ready = false
 
   /**
-   * @param electedMs when this replica became leader; -Infinity where nobody else can hold a lease: the only replica is
-   * here, and has never fed anybody.
+   * @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist because this has
+   * always been the only replica
    */
   constructor(electedMs: number, options: LeaseOptions) {
     this.options = checkOptions(options)
     this.#othersMs = electedMs
   }
 
-  /** A majority (of both halves of a joint configuration) has acknowledged a heartbeat that was sent at `sentMs`. */
+  /** Records that a quorum (of both halves of a joint configuration) has acknowledged a heartbeat sent at `sentMs`. */
   confirmed(sentMs: number): void {
-    if (sentMs > this.#doubtMs) this.#confirmedMs = Math.max(this.#confirmedMs, sentMs)
+    if (sentMs > this.#stalledMs) this.#confirmedMs = Math.max(this.#confirmedMs, sentMs)
   }
 
-  /** The term's first entry is committed and applied: the commit index is now no less than any leader's before. */
+  /**
+   * Records that the term's first entry is applied, so that the commit index is at least that of any earlier leader.
+   */
   ready(): void {
     this.#ready = true
   }
 
   /**
-   * The clock may have stood still: a heartbeat that was sent by `nowMs` says nothing any more, whenever it was
-   * acknowledged. Leases given out before end later by this clock than in truth, which is safe.
+   * Call this when the clock may have stalled. Heartbeats sent up to `nowMs` no longer count, even if they are
+   * acknowledged later. Existing leases appear to last longer than they really do, which is safe for the leader.
    */
   doubt(nowMs: number): void {
     this.#confirmedMs = Number.NEGATIVE_INFINITY
-    this.#doubtMs = nowMs
+    this.#stalledMs = nowMs
   }
 
-  /** Gives out a lease; how long it runs on the holder's clock, null = not now. */
+  /** Grants a lease and returns its duration on the holder's clock, or null if none can be granted now. */
   grant(holder: string, index: number, nowMs: number): number | null {
     assert(this.#confirmedMs <= nowMs, 'A heartbeat is acknowledged after it was sent')
     if (!this.#ready) return null
     const max = grantMaxMs(this.options)
     const forMs = Math.min(max, this.#confirmedMs + max - nowMs)
     if (forMs < max / 4) return null
-    const grants = this.#running(holder, nowMs)
+    const grants = this.#unexpired(holder, nowMs)
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // One of the same index that ends sooner says nothing more.
+    // Drop earlier grants that the new one supersedes: those that end no later and have no lower index.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
   }
 
-  /** Holders with leases that may run still. */
+  /** Returns the holders whose leases may still be valid. */
   holders(nowMs: number): string[] {
-    return [...this.#byHolder.keys()].filter((holder) => this.#running(holder, nowMs).length > 0)
+    return [...this.#byHolder.keys()].filter((holder) => this.#unexpired(holder, nowMs).length > 0)
   }
 
-  /** Least index that a running lease of the holder counts from; Infinity = none runs. */
+  /** Returns the lowest index among the holder's unexpired leases, or Infinity if it has none. */
   countsFrom(holder: string, nowMs: number): number {
-    return this.#running(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
+    return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
   }
 
-  /** When the last running lease of the holder ends, at the latest; null = none runs. */
+  /** Returns the latest expiry of the holder's leases, or null if it has none. */
   endMs(holder: string, nowMs: number): number | null {
-    const ends = this.#running(holder, nowMs).map(({ endMs }) => endMs)
+    const ends = this.#unexpired(holder, nowMs).map(({ endMs }) => endMs)
     return ends.length === 0 ? null : Math.max(...ends)
   }
 
-  /** When the next lease ends, or the wait for those of others; null = there is nothing to wait for. */
+  /** Returns the next time at which a lease or the wait for earlier leaders' leases ends, or null if there is none. */
   nextMs(nowMs: number): number | null {
-    const ends = this.holders(nowMs).flatMap((holder) => this.#running(holder, nowMs).map(({ endMs }) => endMs))
+    const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))
     if (this.isYoung(nowMs)) ends.push(this.oldEndMs)
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
-  /** Leases of older leaders, or of a range that was taken over, may run still. */
+  /** True while leases granted by an earlier leader, or by a merged range, may still be valid. */
   isYoung(nowMs: number): boolean {
     return nowMs < this.oldEndMs
   }
@@ -104,13 +106,13 @@ export class Grants {
     return this.#othersMs + this.options.leaseMs
   }
 
-  /** The range has taken over the keys of another one, of which leases may run that were given out by `nowMs`. */
+  /** Call this after a merge. The absorbed range may have granted leases up to `nowMs`. */
   adopt(nowMs: number): void {
     this.#othersMs = Math.max(this.#othersMs, nowMs)
   }
 
-  /** Takes those that have ended away, so that what is kept is bounded by the asks of one lease. */
-  #running(holder: string, nowMs: number): Grant[] {
+  /** Returns the holder's unexpired grants and discards the rest, which keeps the list short. */
+  #unexpired(holder: string, nowMs: number): Grant[] {
     const grants = this.#byHolder.get(holder)
     if (grants === undefined) return []
     const running = grants.filter(({ endMs }) => endMs > nowMs)
@@ -120,7 +122,7 @@ export class Grants {
   }
 }
 
-/** The two oldest become one that holds back what either would. */
+/** Limits the list by merging the two oldest grants into one with the lower index and the later expiry. */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants
   const [a, b, ...rest] = grants

@@ -3,46 +3,50 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { Asks } from './pending-requests.ts'
 
 /**
- * A match replica's side of match leases, for one range: whether its table may be matched against for QoS 1 and 2.
+ * The holder's side of match leases for one range. It decides whether QoS 1 and 2 messages may be matched against the
+ * local route table.
  *
- * The time given to {@link holds} is read after the message that is to be matched, and it is matched in the same turn:
- * then a process that stands still in between does no harm.
+ * The caller reads the time for {@link holds} after the message has arrived, and matches it in the same event loop
+ * iteration. A process stall in between is then harmless.
  */
 export class MatchHolder {
-  readonly #asks: Asks
+  readonly #requests: Asks
   #applied: number
-  /** Granted, but not applied yet, by index. */
+  /** Leases that are granted but not yet valid, because their index is not applied. */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
 
   constructor(holder: string, incarnation: number, applied: number, options: LeaseOptions = MATCH_LEASE) {
-    this.#asks = new Asks(holder, incarnation, options)
+    this.#requests = new Asks(holder, incarnation, options)
     this.#applied = applied
   }
 
-  /** What to send to the leader now; null = nothing, until {@link Asks.nextMs}. */
+  /** Returns the lease request to send to the leader, or null if none is due before {@link Asks.nextMs}. */
   tick(nowMs: number): Ask | null {
-    return this.#asks.tick(nowMs, this.#applied)
+    return this.#requests.tick(nowMs, this.#applied)
   }
 
   nextMs(): number {
-    return this.#asks.nextMs()
+    return this.#requests.nextMs()
   }
 
-  /** Another leader is known: it is asked at once. */
+  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
   soon(): void {
-    this.#asks.soon()
+    this.#requests.soon()
   }
 
   answered(answer: Answer, nowMs: number): void {
-    const askedMs = this.#asks.answered(answer, nowMs)
+    const askedMs = this.#requests.answered(answer, nowMs)
     if (askedMs === null || answer.type === 'refused') return
     const untilMs = askedMs + answer.forMs
     if (answer.index <= this.#applied) this.#untilMs = Math.max(this.#untilMs, untilMs)
     else this.#pending = [...this.#pending.filter((other) => other.untilMs > nowMs), { index: answer.index, untilMs }]
   }
 
-  /** The table shows everything up to `index`. What to send to the leader; null = it need not know. */
+  /**
+   * Records the applied index. Returns a report for the leader, or null if this replica has no lease that the leader
+   * waits for.
+   */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)
     for (const { index: from, untilMs } of this.#pending) {
@@ -50,22 +54,22 @@ export class MatchHolder {
     }
     this.#pending = this.#pending.filter((grant) => grant.index > this.#applied && grant.untilMs > nowMs)
     if (!this.holds(nowMs) && this.#pending.length === 0) return null
-    return { holder: this.#asks.holder, incarnation: this.#asks.incarnation, applied: this.#applied }
+    return { holder: this.#requests.holder, incarnation: this.#requests.incarnation, applied: this.#applied }
   }
 
   holds(nowMs: number): boolean {
     return nowMs < this.#untilMs
   }
 
-  /** The lease that counts ends then; in the past where none does. */
+  /** When the current lease expires. In the past if there is no valid lease. */
   get untilMs(): number {
     return this.#untilMs
   }
 
-  /** The clock may have stood still (the machine slept): all leases are given up. */
+  /** Drops all leases because the clock may have stalled, as after a machine suspend. */
   doubt(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY
     this.#pending = []
-    this.#asks.forget()
+    this.#requests.forget()
   }
 }

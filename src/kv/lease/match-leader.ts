@@ -3,15 +3,15 @@ import { Grants } from './grants.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /**
- * The leader's side of match leases, for one term: who may match by which state of the routes, and which mutations of
- * routes may therefore be answered.
+ * The leader's side of match leases for one term. It tracks the index from which each replica may match, and therefore
+ * which route mutations may be acknowledged.
  *
- * The answer to a mutation waits, for every holder, until it has applied the mutation or its leases from before it have
- * run out. So no node matches by a table without a route whose SUBACK is out.
+ * A mutation is acknowledged only when every holder has applied it or has no unexpired lease from before it. So once a
+ * SUBACK is sent, no node matches against a table that lacks the route.
  */
 export class MatchLeader {
   readonly #grants: Grants
-  /** By holder: the highest index that any incarnation of it has applied. */
+  /** The highest index that any incarnation of each holder has applied. */
   readonly #applied = new Map<string, number>()
 
   /** @param electedMs see {@link Grants} */
@@ -27,7 +27,7 @@ export class MatchLeader {
     this.#grants.ready()
   }
 
-  /** The clock may have stood still (the machine slept). */
+  /** Call this when the monotonic clock may have stalled, as after a machine suspend. */
   doubt(nowMs: number): void {
     this.#grants.doubt(nowMs)
   }
@@ -37,7 +37,10 @@ export class MatchLeader {
     this.#grants.adopt(nowMs)
   }
 
-  /** @param commit all that is committed, as the leader knows */
+  /**
+   * Handles a lease request.
+   * @param commit the leader's commit index
+   */
   ask(ask: Ask, commit: number, nowMs: number): Answer {
     const { holder, incarnation } = ask
     const forMs = this.#grants.grant(holder, commit, nowMs)
@@ -47,33 +50,36 @@ export class MatchLeader {
   }
 
   /**
-   * A report may come from an older incarnation, which had applied more. That does no harm: leases of a new one count
-   * only from an index that was committed then, and what an older one had applied was committed before.
+   * Records a holder's applied index. A report from an older incarnation that had applied more is harmless: the new
+   * incarnation's leases are valid only from the commit index at their grant, which includes everything the older one
+   * applied.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
     this.#applied.set(holder, Math.max(applied, this.#applied.get(holder) ?? 0))
   }
 
-  /** Mutations of routes up to this index may be answered, once committed; -1 = none, Infinity = all. */
+  /**
+   * Returns the highest index up to which committed route mutations may be acknowledged: -1 for none, Infinity for all.
+   */
   releasable(nowMs: number): number {
     if (this.#grants.isYoung(nowMs)) return -1
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
       const from = this.#grants.countsFrom(holder, nowMs)
-      // What was committed when a lease was granted, its holder applies before it counts.
+      // A lease becomes valid only after its holder has applied the commit index at the time of the grant.
       least = Math.min(least, Math.max(from, this.#applied.get(holder)!))
       if (from === Number.POSITIVE_INFINITY) this.#applied.delete(holder)
     }
     return least
   }
 
-  /** When {@link releasable} may grow although nothing is heard; null = it does not. */
+  /** Returns the next time at which a lease expiry may raise {@link releasable}, or null if there is none. */
   nextMs(nowMs: number): number | null {
     return this.#grants.nextMs(nowMs)
   }
 
-  /** Leases run: the range does not sleep. */
+  /** True while any lease is outstanding. The Raft group must not quiesce meanwhile. */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null
   }

@@ -5,53 +5,53 @@ import { MatchHolder } from './match-holder.ts'
 import { MatchLeader } from './match-leader.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
-/** Between the match replicas of one range; may be lost, late, doubled and overtaken. */
+/** A lease message between replicas of one range. It may be lost, delayed, duplicated or reordered. */
 export type MatchMessage =
   | { type: 'ask'; ask: Ask }
   | { type: 'answer'; answer: Answer }
   | { type: 'applied'; report: AppliedReport }
 
 export interface MatchReplicaOptions {
-  /** This replica, as the others name it: messages to this name are for it. */
+  /** The name by which other replicas address this one. */
   name: string
-  /** Of its process: another one after each start. */
+  /** The incarnation of this process, which changes with every start. */
   incarnation: number
-  /** What its table shows. */
+  /** The index up to which the local route table is applied. */
   applied: number
-  /** Answers that are held back, at most; what is more is given up at once. */
+  /** Maximum number of withheld acknowledgements. Further mutations go straight to `givenUp`. */
   heldMax: number
   lease?: LeaseOptions
 }
 
-/** What the host must do, in this order. */
+/** The effects that the driver must execute, in this order. */
 export interface MatchReady<Held> {
   messages: { to: string; message: MatchMessage }[]
-  /** Mutations that may be answered: no node matches without them any more. */
+  /** Mutations that may now be acknowledged, because no node can match without them any more. */
   released: Held[]
   /**
-   * Mutations that are committed, and that this replica cannot vouch for: it leads no more, or holds too many. They are
-   * to be sent again, which their next leader answers when it may.
+   * Committed mutations that this replica cannot acknowledge, because it lost leadership or withholds too many. The
+   * client must retry them, and the leader at that time acknowledges them once it is safe.
    */
   givenUp: Held[]
 }
 
 /**
- * One replica's part in the match leases of its range: it holds a lease, so that its table may be matched against; and
- * while it leads, it gives them out, and holds back the answers to mutations of routes until each node that may match has
- * them in its table. So a SUBACK is a route wherever QoS 1 and 2 are published.
+ * One replica's role in the match leases of its range. Every replica holds a lease, which allows matching against its
+ * route table. The leader also grants the leases, and withholds the acknowledgement of a route mutation until every
+ * node that may match has applied it. After a SUBACK, QoS 1 and 2 publishes on any node therefore see the subscription.
  *
- * The host tells it what Raft says (see the README), passes messages on, and asks {@link holds} for each match, with the
- * time read after the message that is to be matched.
+ * The driver forwards Raft's state changes (see the README) and lease messages. It calls {@link holds} for each match,
+ * with a time that was read after the message to be matched arrived.
  */
 export class MatchReplica<Held> {
   readonly #options: MatchReplicaOptions
   readonly #lease: LeaseOptions
   readonly #holder: MatchHolder
   #leader: MatchLeader | null = null
-  /** In the order of their indexes. */
+  /** Withheld acknowledgements, in index order. */
   readonly #held = new Fifo<{ index: number; held: Held }>()
   #ready: MatchReady<Held> = { messages: [], released: [], givenUp: [] }
-  /** Who leads, as far as is known. */
+  /** The current leader, if known. */
   #leaderName: string | null = null
   #lastHeld = 0
   #commit = 0
@@ -64,12 +64,12 @@ export class MatchReplica<Held> {
     this.#commit = applied
   }
 
-  /** QoS 1 and 2 may be matched against the table now. */
+  /** True if QoS 1 and 2 messages may be matched against the local table now. */
   holds(nowMs: number): boolean {
     return this.#holder.holds(nowMs)
   }
 
-  /** When {@link holds} ends, unless the lease is renewed; in the past where none counts. */
+  /** When the current lease expires unless it is renewed. In the past if there is no valid lease. */
   get untilMs(): number {
     return this.#holder.untilMs
   }
@@ -78,65 +78,69 @@ export class MatchReplica<Held> {
     return this.#held.length
   }
 
-  /** Leases run that this replica gave out: the range must not sleep (the `lease` input of Raft). */
+  /**
+   * True while leases granted by this replica are outstanding. The Raft group must not quiesce then (its `lease`
+   * input).
+   */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
   }
 
   /**
-   * This replica leads a new term.
-   * @param electedMs now; -Infinity where nobody else can have led: the only replica is here, and never fed anybody
+   * Call this when this replica becomes the leader of a new term.
+   * @param electedMs the current time, or -Infinity if no earlier lease can exist because this has always been the only
+   * replica
    */
   led(electedMs: number): void {
-    this.#giveUp()
+    this.#abandonHeld()
     this.#leader = new MatchLeader(electedMs, this.#lease)
     this.follows(this.#options.name)
   }
 
-  /** It leads no more. */
+  /** Call this when this replica loses leadership. */
   deposed(): void {
     this.#leader = null
     this.#leaderName = null
-    this.#giveUp()
+    this.#abandonHeld()
   }
 
-  /** Who leads, as far as this replica knows; null = nobody. */
+  /** Sets the known leader, or null if there is none. */
   follows(leader: string | null): void {
     if (leader === this.#leaderName) return
     this.#leaderName = leader
     this.#holder.soon()
   }
 
-  /** Of the leader: a majority has acknowledged a heartbeat that was sent at `sentMs`. */
+  /** On the leader: records that a quorum has acknowledged a heartbeat sent at `sentMs`. */
   confirmed(sentMs: number): void {
     this.#leader?.confirmed(sentMs)
   }
 
-  /** Of the leader: its term's first entry is applied. */
+  /** On the leader: records that the first entry of its term is applied. */
   established(): void {
     this.#leader?.ready()
   }
 
   /**
-   * The range has taken over its right neighbour's keys. Who holds leases on that one by what it was before it was frozen
-   * may match by them still; so answers wait as those of a new leader do. From the freeze on, a holder of both matches the
-   * right one's keys only while its lease on this one counts too.
+   * Call this when the range has absorbed its right neighbour. Leases on the neighbour from before its freeze may still
+   * be valid, so acknowledgements wait as they do for a new leader. After the freeze, a replica matches the neighbour's
+   * keys only while it also has a valid lease on this range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)
   }
 
-  /** A lease is wanted now: the next {@link tick} asks, whenever it asked last. */
+  /** Makes the next {@link tick} request a lease, regardless of when it last did. */
   want(): void {
     this.#holder.soon()
   }
 
-  /** All up to here is committed, as this replica knows. */
+  /** Records this replica's commit index. */
   committed(index: number): void {
     this.#commit = Math.max(this.#commit, index)
   }
 
-  /** The table shows everything up to `index`. */
+  /** Records that the route table has applied all entries up to `index`. */
   applied(index: number, nowMs: number): void {
     this.committed(index)
     const report = this.#holder.applied(index, nowMs)
@@ -146,7 +150,7 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** A mutation of this leader's term is committed at `index`: its answer is held back until it may go. */
+  /** Withholds the acknowledgement of a mutation that committed at `index` in this term, until it is safe to send. */
   hold(index: number, held: Held, nowMs: number): void {
     if (this.#leader === null || this.#held.length >= this.#options.heldMax) {
       this.#ready.givenUp.push(held)
@@ -163,7 +167,7 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** What time brings: asks for a lease, and answers whose last holder's leases have run out. */
+  /** Renews the lease when due, and releases acknowledgements that were waiting for a lease to expire. */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {
       const ask = this.#holder.tick(nowMs)
@@ -172,14 +176,14 @@ export class MatchReplica<Held> {
     this.#release(nowMs)
   }
 
-  /** When {@link tick} has something to do. */
+  /** Returns when {@link tick} must next be called. */
   nextMs(nowMs: number): number {
     const ask = this.#leaderName === null ? Number.POSITIVE_INFINITY : this.#holder.nextMs()
     const release = this.#held.length === 0 ? null : (this.#leader?.nextMs(nowMs) ?? null)
     return Math.min(ask, release ?? Number.POSITIVE_INFINITY)
   }
 
-  /** The clock may have stood still (the machine slept): said before anything else is done after it. */
+  /** Call this before anything else when the monotonic clock may have stalled, as after a machine suspend. */
   doubt(nowMs: number): void {
     this.#holder.doubt()
     this.#leader?.doubt(nowMs)
@@ -201,7 +205,7 @@ export class MatchReplica<Held> {
     }
   }
 
-  /** What this replica tells itself is heard at once. */
+  /** Queues a message. A message to this replica itself is handled immediately. */
   #send(to: string, message: MatchMessage, nowMs: number): void {
     if (to === this.#options.name) this.#handle(to, message, nowMs)
     else this.#ready.messages.push({ to, message })
@@ -216,7 +220,7 @@ export class MatchReplica<Held> {
     }
   }
 
-  #giveUp(): void {
+  #abandonHeld(): void {
     for (let first = this.#held.shift(); first !== undefined; first = this.#held.shift()) {
       this.#ready.givenUp.push(first.held)
     }

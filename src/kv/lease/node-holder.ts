@@ -5,40 +5,40 @@ import { Asks } from './pending-requests.ts'
 import { ACTIVE_MS } from './takeover.ts'
 
 export type NodeState =
-  /** Acts, and answers. */
+  /** The node serves sessions and acknowledges requests. */
   | 'serving'
-  /** Some range holds this incarnation for gone. It needs a new one. */
+  /** A range has fenced this incarnation, so the node needs a new one. */
   | 'fenced'
-  /** Has a new incarnation, and is registering again what it serves. */
+  /** The node has a new incarnation and is registering its sessions and routes again. */
   | 'registering'
 
 export interface NodeEffects {
   asks: { range: string; ask: Ask }[]
-  /** Close the persistent and will-bearing connections of these ranges' sessions, now. */
+  /** The driver must immediately close the connections that have a persistent session or a will in these ranges. */
   close: string[]
 }
 
-interface Held {
+interface RangeLease {
   asks: Asks
   version: number
-  /** Leases end then. */
+  /** When the lease expires. */
   untilMs: number
-  /** Connections may rest on the lease. */
+  /** Open connections may depend on this lease. */
   open: boolean
 }
 
 /**
- * A front-end node's side of node leases, over all ranges of `inbox` that it has sessions in.
+ * The holder's side of node leases, for all `inbox` ranges in which this node has sessions.
  *
- * It stops acting on a range's sessions `closeMs` before the lease ends, and closes their connections in that time, so
- * that the leader, which waits until the lease has ended, never fences a node that acts. A node that finds itself fenced
- * by one range closes all it has, takes a new incarnation, and registers everything again before it acknowledges
- * anything.
+ * The node stops serving a range's sessions `closeMs` before the lease expires, and closes their connections in that
+ * time. The leader waits for the full lease, so it never fences a node that is still serving. If any range fences the
+ * node, it closes the sessions of all ranges, takes a new incarnation, and registers everything again before it
+ * acknowledges anything.
  */
 export class NodeHolder {
   readonly #host: string
   readonly #options: LeaseOptions
-  readonly #ranges = new Map<string, Held>()
+  readonly #ranges = new Map<string, RangeLease>()
   #incarnation: number
   #state: NodeState = 'serving'
 
@@ -56,15 +56,15 @@ export class NodeHolder {
     return this.#incarnation
   }
 
-  /** False from the moment that a fence is known until everything is registered again. */
+  /** False from the moment the node learns that it is fenced until it has registered everything again. */
   get mayAcknowledge(): boolean {
     return this.#state === 'serving'
   }
 
   /**
-   * The node has sessions in this range, or wants to attach one.
+   * Starts leasing a range in which the node has sessions or is about to attach one.
    *
-   * @param from the range that held these sessions before it was split or merged: its lease covers them still
+   * @param from the range that had these sessions before a split or merge. Its lease still covers them.
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -74,19 +74,19 @@ export class NodeHolder {
     }
     const parent = from === null ? undefined : this.#ranges.get(from)
     this.#ranges.set(range, {
-      asks: this.#newAsks(),
+      asks: this.#newRequests(),
       version,
       untilMs: parent?.untilMs ?? Number.NEGATIVE_INFINITY,
       open: parent?.open ?? false,
     })
   }
 
-  /** No session is left there. */
+  /** Stops leasing a range in which the node has no more sessions. */
   leave(range: string): void {
     this.#ranges.delete(range)
   }
 
-  /** Another leader of this range is known: it is asked at once. */
+  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
   soon(range: string): void {
     this.#ranges.get(range)?.asks.soon()
   }
@@ -94,7 +94,7 @@ export class NodeHolder {
   tick(nowMs: number): NodeEffects {
     const effects: NodeEffects = { asks: [], close: [] }
     for (const [range, held] of this.#ranges) {
-      if (held.open && !this.#actsUntil(held, nowMs)) {
+      if (held.open && !this.#isUsable(held, nowMs)) {
         held.open = false
         effects.close.push(range)
       }
@@ -104,7 +104,7 @@ export class NodeHolder {
     return effects
   }
 
-  /** When {@link tick} has something to do; null = nothing ever. */
+  /** Returns when {@link tick} must next be called, or null if nothing is scheduled. */
   nextMs(): number | null {
     let next = Number.POSITIVE_INFINITY
     for (const held of this.#ranges.values()) {
@@ -114,7 +114,7 @@ export class NodeHolder {
     return next === Number.POSITIVE_INFINITY ? null : next
   }
 
-  /** The first connections are to be closed then, if no lease comes; Infinity = none are open. */
+  /** Returns when the first connections must close unless a lease is renewed, or Infinity if none are open. */
   endsMs(): number {
     let first = Number.POSITIVE_INFINITY
     for (const held of this.#ranges.values()) {
@@ -123,7 +123,10 @@ export class NodeHolder {
     return first
   }
 
-  /** What to close in consequence; then {@link state} says whether a new incarnation is needed. */
+  /**
+   * Handles a lease response and returns the ranges whose connections must close. Check {@link state} afterwards for a
+   * fence.
+   */
   answered(range: string, answer: Answer, nowMs: number): string[] {
     const held = this.#ranges.get(range)
     if (held === undefined || this.#state === 'fenced') return []
@@ -131,11 +134,13 @@ export class NodeHolder {
     if (askedMs === null) return []
     if (answer.type === 'refused') return answer.reason === 'fenced' ? this.fence(answer.incarnation) : []
     held.untilMs = Math.max(held.untilMs, askedMs + answer.forMs)
-    if (this.#actsUntil(held, nowMs)) held.open = true
+    if (this.#isUsable(held, nowMs)) held.open = true
     return []
   }
 
-  /** A range's answer, to an ask or to a command, says that this incarnation is held for gone. What to close. */
+  /**
+   * Call this when a range reports that this incarnation is fenced. Returns the ranges whose connections must close.
+   */
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
     this.#state = 'fenced'
@@ -147,27 +152,27 @@ export class NodeHolder {
     return open
   }
 
-  /** All connections that rested on the old incarnation are closed. */
+  /** Switches to a new incarnation. All connections of the old one must be closed first. */
   reincarnate(incarnation: number): void {
-    assert(this.#state === 'fenced', 'Only a fenced node takes a new incarnation while it runs')
+    assert(this.#state === 'fenced', 'Only a fenced node changes its incarnation without a restart')
     assert(incarnation > this.#incarnation, `Incarnation ${incarnation} is not after ${this.#incarnation}`)
     this.#incarnation = incarnation
     this.#state = 'registering'
-    for (const held of this.#ranges.values()) held.asks = this.#newAsks()
+    for (const held of this.#ranges.values()) held.asks = this.#newRequests()
   }
 
-  /** Every route and session of this node is registered under its incarnation. */
+  /** Records that all routes and sessions of this node are registered under the new incarnation. */
   registered(incarnation: number): void {
     if (incarnation === this.#incarnation && this.#state === 'registering') this.#state = 'serving'
   }
 
   /**
-   * Whether the node may act on sessions of this range: on what they send, and towards their clients. The time is read
-   * after the message that is acted on.
+   * True if the node may serve this range's sessions, in either direction. `nowMs` must be read after the message to be
+   * handled has arrived.
    */
   holds(range: string, nowMs: number): boolean {
     const held = this.#ranges.get(range)
-    return held?.open === true && this.#actsUntil(held, nowMs)
+    return held?.open === true && this.#isUsable(held, nowMs)
   }
 
   /**
@@ -179,7 +184,10 @@ export class NodeHolder {
     return untilMs - grantMaxMs(this.#options) + ACTIVE_MS
   }
 
-  /** The clock may have stood still (the machine slept). What to close. */
+  /**
+   * Drops all leases because the clock may have stalled, as after a suspend. Returns the ranges whose connections must
+   * close.
+   */
   doubt(): string[] {
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
     for (const held of this.#ranges.values()) {
@@ -190,11 +198,11 @@ export class NodeHolder {
     return open
   }
 
-  #actsUntil(held: Held, nowMs: number): boolean {
+  #isUsable(held: RangeLease, nowMs: number): boolean {
     return nowMs < held.untilMs - this.#options.closeMs
   }
 
-  #newAsks(): Asks {
+  #newRequests(): Asks {
     return new Asks(this.#host, this.#incarnation, this.#options)
   }
 }

@@ -4,30 +4,31 @@ import { type LeaseOptions, NODE_LEASE } from './options.ts'
 
 interface Tracked {
   incarnation: number
-  /** A session of this range is attached there: it is fenced when its leases have ended, else only forgotten. */
+  /** The node has a session in this range. When its leases expire it is fenced, rather than just forgotten. */
   attached: boolean
-  /** Leases of others than this leader end by then. */
+  /** The time by which any lease from another leader has expired. */
   untilMs: number
-  /** Held for gone. It stays so until the fence is committed: an entry under way cannot be called back. */
+  /** The node is being fenced. This cannot be undone, because a proposed fence may still commit. */
   fencing: boolean
 }
 
 /**
- * The leader's side of node leases, for one term of a range of `inbox`: which nodes may act on its sessions, and which
- * are gone, so that their sessions are detached, their wills fire and their routes are swept.
+ * The leader's side of node leases for one term of an `inbox` range. It decides which nodes may serve the range's
+ * sessions, and which are fenced. Fencing a node detaches its sessions, publishes their wills and removes its routes.
  *
- * A node is held for gone when every lease it may have has ended on this leader's clock: by then it has closed what
- * rested on them. A new incarnation of a host shows at once that the old one is gone. A fence is a committed entry: the
- * host proposes what {@link toFence} says until {@link fenced} is told, and the next leader knows it from its state.
+ * A node is fenced once all its leases have expired on the leader's clock, by which time it has closed the connections
+ * that depended on them. A new incarnation of a node fences the old one immediately. A fence is a Raft entry: the
+ * driver proposes what {@link toFence} returns until it calls {@link fenced}, and later leaders read it from the
+ * range's state.
  */
 export class NodeLeader {
   readonly #options: LeaseOptions
   readonly #grants: Grants
   readonly #electedMs: number
   readonly #nodes = new Map<string, Tracked>()
-  /** Older incarnations of hosts that came back, which have sessions here. */
+  /** Old incarnations of restarted nodes that still have sessions here. */
   #replaced: NodeIncarnation[] = []
-  /** By host: this incarnation and those before it are fenced. */
+  /** The highest fenced incarnation of each node. All earlier ones are fenced too. */
   readonly #fenced = new Map<string, number>()
   #ready = false
   #version = 0
@@ -40,11 +41,11 @@ export class NodeLeader {
   }
 
   /**
-   * The term's first entry is applied.
+   * Call this when the term's first entry is applied.
    *
-   * @param attached nodes that have sessions here
-   * @param fenced of each host, the highest incarnation that is fenced
-   * @param version of the range's boundary
+   * @param attached the nodes that have sessions in the range
+   * @param fenced the highest fenced incarnation of each node
+   * @param version the version of the range's boundaries
    */
   ready(attached: readonly NodeIncarnation[], fenced: readonly NodeIncarnation[], version: number): void {
     this.#ready = true
@@ -58,13 +59,16 @@ export class NodeLeader {
     this.#grants.confirmed(sentMs)
   }
 
-  /** The clock may have stood still, and asks may lie unread: as if elected anew. */
+  /**
+   * Call this when the clock may have stalled or requests may be unread. Every node gets a full lease period, as after
+   * an election.
+   */
   doubt(nowMs: number): void {
     this.#grants.doubt(nowMs)
     for (const node of this.#nodes.values()) node.untilMs = nowMs + this.#options.leaseMs
   }
 
-  /** Sessions came along: when a neighbour was merged into this range, whose leases may run still. */
+  /** Starts tracking the nodes of a merged neighbour's sessions, whose leases may still be valid. */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version
     for (const { host, incarnation } of attached) {
@@ -74,7 +78,7 @@ export class NodeLeader {
     }
   }
 
-  /** The range ends elsewhere now: asks by the old boundary are refused. */
+  /** Sets the version of the range's boundaries. Requests with another version are refused. */
   bounded(version: number): void {
     this.#version = version
   }
@@ -89,20 +93,20 @@ export class NodeLeader {
       reason,
     })
     if (!this.#ready) return refuse('not-ready')
-    if (this.#isGone(holder, incarnation)) return refuse('fenced')
-    this.#meet(holder, incarnation)
+    if (this.#isFenced(holder, incarnation)) return refuse('fenced')
+    this.#track(holder, incarnation)
     if (ask.version !== this.#version) return refuse('version')
     const forMs = this.#grants.grant(key(holder, incarnation), 0, nowMs)
     if (forMs === null) return refuse('not-ready')
     return { type: 'granted', holder, incarnation, ask: ask.ask, index: 0, forMs }
   }
 
-  /** Whether a session may be attached at that node: checked before the entry is proposed. */
+  /** True if a session may be attached to that node. Checked before the attach is proposed. */
   mayAttach(host: string, incarnation: number, nowMs: number): boolean {
-    return !this.#isGone(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
+    return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
   }
 
-  /** An entry was applied that attached the node's first session here. */
+  /** Records that the node's first session in this range was attached. */
   attached(host: string, incarnation: number): void {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return
     const node = this.#nodes.get(host)
@@ -112,11 +116,11 @@ export class NodeLeader {
       }
       return
     }
-    this.#meet(host, incarnation)
+    this.#track(host, incarnation)
     this.#nodes.get(host)!.attached = true
   }
 
-  /** The node has no session here any more: its leases may end without a fence. */
+  /** Records that the node has no more sessions in this range, so that its leases can expire without a fence. */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation && !node.fencing) node.attached = false
@@ -129,7 +133,7 @@ export class NodeLeader {
     if (node?.incarnation === incarnation && node.attached) node.fencing = true
   }
 
-  /** Whom to fence: proposed again until it is committed. */
+  /** Returns the nodes to fence. Each is returned again until its fence is applied. */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
     const gone = [...this.#replaced]
@@ -145,14 +149,14 @@ export class NodeLeader {
     return gone
   }
 
-  /** The fence of this incarnation, and of those before it, is applied. */
+  /** Records that the fence of this incarnation, and of all earlier ones, is applied. */
   fenced(host: string, incarnation: number): void {
     this.#fenced.set(host, Math.max(incarnation, this.#fenced.get(host) ?? incarnation))
     if ((this.#nodes.get(host)?.incarnation ?? Number.POSITIVE_INFINITY) <= incarnation) this.#nodes.delete(host)
     this.#replaced = this.#replaced.filter((other) => other.host !== host || other.incarnation > incarnation)
   }
 
-  /** When {@link toFence} may have more although nothing is heard; null = it has not. */
+  /** Returns the next time at which a lease expiry may add to {@link toFence}, or null if there is none. */
   nextMs(nowMs: number): number | null {
     const ends: number[] = []
     for (const [host, node] of this.#nodes) {
@@ -162,24 +166,24 @@ export class NodeLeader {
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
-  /** Leases run, or nodes are watched: the range does not sleep. */
+  /** True while leases are outstanding or nodes have sessions here. The Raft group must not quiesce meanwhile. */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)
   }
 
-  #isGone(host: string, incarnation: number): boolean {
+  #isFenced(host: string, incarnation: number): boolean {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return true
     const node = this.#nodes.get(host)
     if (node === undefined) return false
     return incarnation < node.incarnation || (incarnation === node.incarnation && node.fencing)
   }
 
-  /** Nobody of that host is known, or an older one, which is gone therefore. */
-  #meet(host: string, incarnation: number): void {
+  /** Starts tracking an incarnation. An older incarnation of the same node that has sessions is queued for fencing. */
+  #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // It may have a lease of an older leader.
+    // The node may still hold a lease from an earlier leader.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

@@ -1,25 +1,31 @@
 import { assert } from '../../base/assert.ts'
 
-/** One kind of lease. All times are on monotonic clocks, in ms; no two clocks are ever compared. */
+/**
+ * The timing of one kind of lease. All times are in ms on monotonic clocks, and clocks of different nodes are never
+ * compared.
+ */
 export interface LeaseOptions {
-  /** What a new leader waits before it holds that no lease of an older leader runs any more. */
+  /** How long a new leader waits before it assumes that all leases of earlier leaders have expired. */
   leaseMs: number
-  /** A holder asks this often. */
+  /** The interval at which a holder renews its lease. */
   askMs: number
-  /** A holder stops acting so long before its lease ends, to have time to close what rests on it. */
+  /**
+   * A holder stops using its lease this long before it expires, to have time to close the connections that depend on
+   * it.
+   */
   closeMs: number
-  /** How much faster or slower than real time a clock may run, in percent: ten thousand times what a good one does. */
+  /** The tolerated clock rate error, in percent. 1 % is ten thousand times the error of a good clock. */
   driftPercent: number
-  /** Holders that one leader grants to, at most; others are refused. */
+  /** Maximum number of holders per leader. Further ones are refused. */
   holdersMax: number
 }
 
-/** What lets a replica of `dist` match QoS 1 and 2. */
+/** The lease that lets a replica of `dist` match QoS 1 and 2 messages locally. */
 export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, askMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
- * What lets a front-end node keep the persistent sessions of a range of `inbox`. A leader that dies silently is replaced
- * within 5 s, so no connection is closed for that. See `takeover.ts` for the shorter times within the lease.
+ * The lease that lets a node serve the persistent sessions of an `inbox` range. A leader that crashes is replaced
+ * within 5 s, so a leader failure closes no connections. See `takeover.ts` for the shorter deadlines within the lease.
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,
@@ -30,8 +36,8 @@ export const NODE_LEASE: LeaseOptions = {
 }
 
 /**
- * The longest lease, in ms on whichever clocks it is measured: part of it may pass on the leader's clock, the rest on
- * the holder's. It has ended in real time before `leaseMs` have passed on any clock that began no later:
+ * Returns the longest lease that may be granted, in ms. Part of it may elapse on the leader's clock and the rest on the
+ * holder's. Even with maximum drift, it expires before `leaseMs` has passed on any other clock:
  *
  *     grantMax / (1 - drift) = leaseMs / (1 + drift)
  */
@@ -39,15 +45,15 @@ export function grantMaxMs({ leaseMs, driftPercent }: LeaseOptions): number {
   return (leaseMs * (100 - driftPercent)) / (100 + driftPercent)
 }
 
-/** How long a lease that a holder counts as `ms` may run on the leader's clock. */
+/** Converts a duration on the holder's clock to the longest that it can be on the leader's clock. */
 export function onLeadersClock(ms: number, { driftPercent }: LeaseOptions): number {
   return (ms * (100 + driftPercent)) / (100 - driftPercent)
 }
 
 export function checkOptions(options: LeaseOptions): LeaseOptions {
   const { leaseMs, askMs, closeMs, driftPercent } = options
-  assert(driftPercent >= 0 && driftPercent < 10, `A drift of ${driftPercent} % is no clock's`)
-  assert(askMs > 0 && closeMs >= 0, 'askMs must be positive, closeMs not negative')
-  assert(2 * askMs + closeMs < grantMaxMs(options), `${leaseMs} ms leave no time to ask twice and to close`)
+  assert(driftPercent >= 0 && driftPercent < 10, `A clock drift of ${driftPercent} % is implausible`)
+  assert(askMs > 0 && closeMs >= 0, 'askMs must be positive, and closeMs must not be negative')
+  assert(2 * askMs + closeMs < grantMaxMs(options), `A lease of ${leaseMs} ms is too short to renew twice and close`)
   return options
 }

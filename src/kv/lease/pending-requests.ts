@@ -2,13 +2,19 @@ import { assert } from '../../base/assert.ts'
 import type { Answer, Ask } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 
-/** What a holder has asked and when, so that an answer is worth something from the moment of asking on. */
+/**
+ * Tracks a holder's pending lease requests. A lease is counted from when its request was sent, so that time is
+ * recorded.
+ */
 export class Asks {
   readonly holder: string
   readonly incarnation: number
   readonly #options: LeaseOptions
-  /** By number. Those older than a lease are forgotten: their answers are worth nothing. */
-  readonly #askedMs = new Map<number, number>()
+  /**
+   * Send times by sequence number. Requests older than a lease period are dropped, because their lease would have
+   * expired.
+   */
+  readonly #sentMs = new Map<number, number>()
   #last = 0
   #nextMs = Number.NEGATIVE_INFINITY
 
@@ -21,36 +27,39 @@ export class Asks {
   tick(nowMs: number, applied: number, version = 0): Ask | null {
     if (nowMs < this.#nextMs) return null
     this.#nextMs = nowMs + this.#options.askMs
-    for (const [ask, askedMs] of this.#askedMs) {
-      if (askedMs + this.#options.leaseMs > nowMs) break
-      this.#askedMs.delete(ask)
+    for (const [ask, sentMs] of this.#sentMs) {
+      if (sentMs + this.#options.leaseMs > nowMs) break
+      this.#sentMs.delete(ask)
     }
-    this.#askedMs.set(++this.#last, nowMs)
+    this.#sentMs.set(++this.#last, nowMs)
     return { holder: this.holder, incarnation: this.incarnation, ask: this.#last, applied, version }
   }
 
-  /** When {@link tick} has something to ask again. */
+  /** Returns when {@link tick} will create the next request. */
   nextMs(): number {
     return this.#nextMs
   }
 
-  /** When this was asked; null where it was not by this incarnation, or too long ago. Each answer counts once. */
+  /**
+   * Consumes a response and returns the send time of its request. Null if it is a duplicate, too old or for another
+   * incarnation.
+   */
   answered({ holder, incarnation, ask }: Answer, nowMs: number): number | null {
     if (holder !== this.holder || incarnation !== this.incarnation) return null
-    const askedMs = this.#askedMs.get(ask)
-    if (askedMs === undefined) return null
-    assert(askedMs <= nowMs, 'An answer comes after its question')
-    this.#askedMs.delete(ask)
-    return askedMs
+    const sentMs = this.#sentMs.get(ask)
+    if (sentMs === undefined) return null
+    assert(sentMs <= nowMs, 'A response arrives after its request')
+    this.#sentMs.delete(ask)
+    return sentMs
   }
 
-  /** Another leader is known: it is asked at once. */
+  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
   soon(): void {
     this.#nextMs = Number.NEGATIVE_INFINITY
   }
 
   forget(): void {
-    this.#askedMs.clear()
+    this.#sentMs.clear()
     this.soon()
   }
 }

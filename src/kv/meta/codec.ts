@@ -5,7 +5,7 @@ import { ByteReader, ByteWriter } from '../range/wire.ts'
 import type { MetaCommand, SettingChange } from './contract.ts'
 
 /**
- * A batch in the log:
+ * The layout of a batch of commands in the Raft log:
  *
  *     version u8 | count varint | { op u8 | fields }
  */
@@ -56,7 +56,7 @@ function writeCommand(writer: ByteWriter, command: MetaCommand): void {
   }
 }
 
-/** `0` = no value, or none expected; else one more than the length or the version. */
+/** A flag byte says whether a value follows. `expected` is written as 0 for null, otherwise as the version plus one. */
 function writeChange(writer: ByteWriter, { section, name, value, expected }: SettingChange): void {
   writer.text(section)
   writer.text(name)
@@ -70,11 +70,11 @@ function writeTexts(writer: ByteWriter, texts: readonly string[]): void {
   for (const text of texts) writer.text(text)
 }
 
-/** The reverse of {@link encodeCommands}; throws STORAGE_FAILED on bytes that are not a batch. */
+/** Decodes what {@link encodeCommands} wrote. Throws STORAGE_FAILED if the bytes are corrupt. */
 export function decodeCommands(entry: Uint8Array): MetaCommand[] {
   const reader = new ByteReader(entry)
   const version = reader.u8()
-  if (version !== BATCH_VERSION) throw damaged(`a batch has version ${version}`)
+  if (version !== BATCH_VERSION) throw damaged(`a batch has the unknown version ${version}`)
   const commands: MetaCommand[] = []
   for (let left = reader.varint(); left > 0; left--) commands.push(readCommand(reader))
   reader.end()
@@ -105,7 +105,7 @@ function readCommand(reader: ByteReader): MetaCommand {
     case 'gone':
       return { type, host: host() }
     case undefined:
-      throw damaged(`a batch has operation ${op}`)
+      throw damaged(`a batch has the unknown operation ${op}`)
     default:
       return unreachable(type)
   }
@@ -122,7 +122,7 @@ function readTexts(reader: ByteReader): string[] {
   return readList(reader, (each) => each.text())
 }
 
-/** The count is only believed as far as there are bytes. */
+/** Does not preallocate, so a corrupt count fails when the bytes run out instead of exhausting memory. */
 function readList<T>(reader: ByteReader, item: (reader: ByteReader) => T): T[] {
   const items: T[] = []
   for (let left = reader.varint(); left > 0; left--) items.push(item(reader))
@@ -130,5 +130,5 @@ function readList<T>(reader: ByteReader, item: (reader: ByteReader) => T): T[] {
 }
 
 function damaged(why: string): BrokerError {
-  return new BrokerError('STORAGE_FAILED', `Cannot read an entry of the cluster's records: ${why}`)
+  return new BrokerError('STORAGE_FAILED', `Cannot read a log entry of the cluster metadata: ${why}`)
 }

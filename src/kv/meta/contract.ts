@@ -1,25 +1,25 @@
 import type { HostId } from '../../base/ids.ts'
 
-/** Who this cluster is. Written once, by its founder. */
+/** The cluster's identity, written once by its founder. */
 export interface ClusterRecord {
   id: string
   name: string
   founder: HostId
-  /** ms since 1970 */
+  /** Unix time in ms. */
   foundedMs: number
 }
 
-/** Which store creates the first range of a service. Nobody else ever does. */
+/** The only store that may create the first range of a service. */
 export interface Origin {
   service: string
   store: HostId
-  /** It has been done: a store that finds no range any more must not make one. */
+  /** True once the range was created. It must never be created again, even if the store no longer finds it. */
   created: boolean
 }
 
-/** A value that all nodes agree on, such as a tenant's setting, a quota, a balancer's rule or switch. */
+/** A cluster-wide value, such as a tenant setting or a balancer rule. */
 export interface Setting {
-  /** What kind: `tenants`, `balancer`, ... without U+0000. */
+  /** The kind of setting, such as `tenants` or `balancer`. It must not contain U+0000. */
   section: string
   name: string
   value: Uint8Array
@@ -27,29 +27,27 @@ export interface Setting {
   version: number
 }
 
-/** A host that belongs to the cluster. */
+/** A node that belongs to the cluster. */
 export interface Member {
   host: HostId
-  /** The newest that registered. Those before it are fenced. */
+  /** The latest registered incarnation. All earlier ones are fenced. */
   incarnation: number
-  /** This incarnation is fenced as well. */
+  /** True if the latest incarnation is fenced too. */
   fenced: boolean
-  /** Names of what its program can do. */
+  /** The feature gates that the node's release supports. */
   features: readonly string[]
-  /** Is being decommissioned. */
+  /** True while the node is being decommissioned. */
   leaving: boolean
 }
 
-/** Who left for ever: this host id is never accepted again. */
+/** A decommissioned node. Its id is never accepted again. */
 export interface GoneHost {
   host: HostId
-  /** ms since 1970 */
+  /** Unix time in ms. */
   goneMs: number
 }
 
-/**
- * What changed, and equally one item of a snapshot: a snapshot is the changes that make an empty state into this one.
- */
+/** One change to the metadata. A snapshot is the list of changes that builds the current state from an empty one. */
 export type MetaChange =
   | { type: 'cluster'; cluster: ClusterRecord }
   | { type: 'origin'; origin: Origin }
@@ -62,27 +60,27 @@ export type MetaChange =
 export interface SettingChange {
   section: string
   name: string
-  /** Null removes it. */
+  /** Null removes the setting. */
   value: Uint8Array | null
-  /** The version that it must have; 0 = must not exist; null = whatever it is. */
+  /** The version that the setting must currently have. 0 requires that it does not exist, and null skips the check. */
   expected: number | null
 }
 
 export type MetaCommand =
-  /** The cluster's first entry. */
+  /** Founds the cluster. This is its first command. */
   | { type: 'found'; id: string; name: string; founder: HostId; services: readonly string[] }
-  /** Another store shall create the service's first range, which `expected` has not done. */
+  /** Reassigns the creation of a service's first range from `expected`, which has not created it, to `store`. */
   | { type: 'assign'; service: string; store: HostId; expected: HostId | null }
   | { type: 'created'; service: string; store: HostId }
-  /** All of them or none. */
+  /** Changes several settings atomically. */
   | { type: 'set'; changes: readonly SettingChange[] }
-  /** A process begins: it fences those of its host before it. */
+  /** Registers a new incarnation of a node, which fences all earlier ones. */
   | { type: 'register'; host: HostId; incarnation: number; features: readonly string[] }
-  /** This incarnation, and those before it, are held for gone. */
+  /** Fences this incarnation and all earlier ones. */
   | { type: 'fence'; host: HostId; incarnation: number }
-  /** Decommission, first step: its replicas begin to move away. `leaving` false takes it back. */
+  /** Starts decommissioning a node, so that its replicas move away. `leaving: false` cancels it. */
   | { type: 'leave'; host: HostId; leaving: boolean }
-  /** Decommission, last step: nothing is left there. */
+  /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: HostId }
 
 export type MetaRefusal =
@@ -100,16 +98,23 @@ export type MetaRefusal =
 
 export type MetaResponse =
   | { type: 'done'; revision: number }
-  /** `detail` for the operator; `current` where a setting has another version than expected, null = it does not exist. */
+  /**
+   * `detail` is a text for operators. After a version conflict, `current` is the setting, or null if it does not exist.
+   */
   | { type: 'refused'; reason: MetaRefusal; detail: string; revision: number; current?: Setting | null }
 
 export type MetaQuery =
-  /** `unless`: the revision that the asker has. `from`: where the last page ended; null = the beginning. */
+  /**
+   * `unless` is the revision that the caller already has. `from` is where the previous page ended, or null for the
+   * first.
+   */
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }
 
 export type MetaAnswer =
   | { type: 'same'; revision: number }
-  /** All pages of one snapshot have one revision: where it differs, begin again. `next` null = the last page. */
+  /**
+   * All pages of a snapshot must have the same revision, or the caller starts again. `next` is null on the last page.
+   */
   | { type: 'page'; revision: number; changes: readonly MetaChange[]; next: Uint8Array | null }
   | { type: 'setting'; revision: number; setting: Setting | null }

@@ -43,15 +43,22 @@ import {
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaAnswer, MetaChange>
 
-/** While this setting exists, no gate opens by itself. */
+/** While this setting exists, no feature gate is enabled automatically. */
 export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
 
-/** Of one page, whatever is asked for. */
+/** The maximum size of a snapshot page, regardless of what the query requests. */
 const PAGE_BYTES_MAX = 1 << 20
 
 /**
- * The logic of the `meta` range: what all nodes must agree on and what gossip therefore never decides. One small range,
- * never split, held in memory by every node that watches it.
+ * The state machine of the meta range, which holds the metadata that needs consensus and so cannot be left to gossip.
+ * It is one small range that is never split, and every node keeps a copy in memory. It does not interpret settings.
+ *
+ * - Registering an incarnation fences all earlier ones of that node. A fenced incarnation can never register again.
+ * - An enabled feature gate is never disabled, and a node that lacks it cannot join.
+ * - The revision counts the entries that changed something. A setting's version is the revision that wrote it, so
+ *   versions are never reused, even after a removal.
+ *
+ * The service and its column family are named `cluster`, because the family `meta` holds each range's own records.
  */
 export const metaCoprocessor: MetaCoprocessor = {
   service: 'cluster',
@@ -65,22 +72,22 @@ export const metaCoprocessor: MetaCoprocessor = {
   nextDueMs: () => null,
 }
 
-/** One entry on its way through the range: each command sees what those before it wrote. */
+/** Applies the commands of one Raft entry. Each command sees the writes of those before it. */
 class Entry {
   readonly #overlay: Overlay
   readonly #context: MutateContext
   readonly #writes: Write[] = []
   readonly #effects: MetaChange[] = []
-  readonly #books: Books
+  readonly #totals: Books
   readonly #revision: number
-  /** Of the command. */
+  /** The writes of the current command. */
   #pending: Write[] = []
 
   constructor(reader: Reader, context: MutateContext) {
     this.#overlay = new Overlay(reader)
     this.#context = context
-    this.#books = readBooks(reader.get(booksKey))
-    this.#revision = this.#books.revision
+    this.#totals = readBooks(reader.get(booksKey))
+    this.#revision = this.#totals.revision
   }
 
   run(commands: readonly MetaCommand[]): Mutation<MetaResponse, MetaChange> {
@@ -92,18 +99,18 @@ class Entry {
       return refused
     })
     if (this.#writes.length > 0) {
-      this.#books.revision = this.#revision + 1
-      this.#writes.push({ type: 'put', key: booksKey, value: booksValue(this.#books) })
+      this.#totals.revision = this.#revision + 1
+      this.#writes.push({ type: 'put', key: booksKey, value: booksValue(this.#totals) })
     }
-    const { revision } = this.#books
+    const { revision } = this.#totals
     const answers = responses.map((refused) => refused ?? ({ type: 'done', revision } as const))
     return { writes: this.#writes, responses: answers, effects: this.#effects }
   }
 
-  /** Null = done. */
+  /** Applies one command. Returns the refusal, or null on success. */
   #apply(command: MetaCommand): MetaResponse | null {
     if (command.type === 'found') return this.#found(command)
-    if (this.#get(clusterKey) === null) return this.#refuse('not-founded', 'the cluster is not founded yet')
+    if (this.#get(clusterKey) === null) return this.#refuse('not-founded', 'the cluster has not been founded yet')
     switch (command.type) {
       case 'assign':
         return this.#assign(command)
@@ -129,7 +136,7 @@ class Entry {
     if (known?.type === 'cluster') {
       const { cluster } = known
       if (cluster.id === id && cluster.founder === founder) return null
-      return this.#refuse('founded', `this is cluster "${cluster.name}" with id "${cluster.id}", founded before`)
+      return this.#refuse('founded', `the cluster was already founded as "${cluster.name}" with id "${cluster.id}"`)
     }
     const cluster = { id, name, founder, foundedMs: this.#context.nowMs }
     this.#put(clusterKey, clusterValue(cluster), { type: 'cluster', cluster })
@@ -137,14 +144,18 @@ class Entry {
     return null
   }
 
-  /** Compare-and-set, so that no two stores ever believe that it is theirs. */
+  /** Uses compare-and-set, so that two stores can never both be assigned to create a service's first range. */
   #assign({ service, store, expected }: MetaCommand & { type: 'assign' }): MetaResponse | null {
     const known = this.#get(originKey(service))
     const origin = known?.type === 'origin' ? known.origin : null
-    if (origin?.created) return this.#refuse('created', `"${origin.store}" has created the ranges of "${service}"`)
+    if (origin?.created)
+      return this.#refuse('created', `"${origin.store}" has already created the ranges of "${service}"`)
     if (origin?.store === store) return null
     if ((origin?.store ?? null) !== expected) {
-      return this.#refuse('assigned', `the ranges of "${service}" are to be created by "${origin?.store ?? 'nobody'}"`)
+      return this.#refuse(
+        'assigned',
+        `creating the ranges of "${service}" is assigned to "${origin?.store ?? 'no node'}"`,
+      )
     }
     if (this.#get(goneKey(store)) !== null) return this.#refuse('gone', `"${store}" was decommissioned`)
     this.#putOrigin({ service, store, created: false })
@@ -155,7 +166,10 @@ class Entry {
     const known = this.#get(originKey(service))
     const origin = known?.type === 'origin' ? known.origin : null
     if (origin?.store !== store) {
-      return this.#refuse('assigned', `the ranges of "${service}" are to be created by "${origin?.store ?? 'nobody'}"`)
+      return this.#refuse(
+        'assigned',
+        `creating the ranges of "${service}" is assigned to "${origin?.store ?? 'no node'}"`,
+      )
     }
     if (!origin.created) this.#putOrigin({ service, store, created: true })
     return null
@@ -169,18 +183,19 @@ class Entry {
       const detail = `setting "${section}/${name}" ${is}, not ${expected}`
       return { ...this.#refuse('conflict', detail), current }
     }
-    const books = { ...this.#books }
+    const totals = { ...this.#totals }
     for (const { section, name, value } of changes) {
       const current = this.#setting(section, name)
       const bytes = settingKey(section, name).length
-      books.settings += Number(value !== null) - Number(current !== null)
-      books.bytes += (value === null ? 0 : bytes + value.length) - (current === null ? 0 : bytes + current.value.length)
+      totals.settings += Number(value !== null) - Number(current !== null)
+      totals.bytes +=
+        (value === null ? 0 : bytes + value.length) - (current === null ? 0 : bytes + current.value.length)
     }
-    const grows = books.bytes > this.#books.bytes || books.settings > this.#books.settings
-    if (grows && (books.settings > META_LIMITS.settingsMax || books.bytes > META_LIMITS.settingsBytesMax)) {
-      return this.#refuse('full', `${books.settings} settings of ${books.bytes} bytes are more than is allowed`)
+    const grows = totals.bytes > this.#totals.bytes || totals.settings > this.#totals.settings
+    if (grows && (totals.settings > META_LIMITS.settingsMax || totals.bytes > META_LIMITS.settingsBytesMax)) {
+      return this.#refuse('full', `${totals.settings} settings with ${totals.bytes} bytes in total exceed the limit`)
     }
-    Object.assign(this.#books, { settings: books.settings, bytes: books.bytes })
+    Object.assign(this.#totals, { settings: totals.settings, bytes: totals.bytes })
     for (const { section, name, value } of changes) this.#putSetting(section, name, value)
     this.#openGates()
     return null
@@ -188,22 +203,22 @@ class Entry {
 
   #register({ host, incarnation, features }: MetaCommand & { type: 'register' }): MetaResponse | null {
     if (this.#get(goneKey(host)) !== null) {
-      return this.#refuse('gone', `host "${host}" was decommissioned: start it with an empty data folder`)
+      return this.#refuse('gone', `node "${host}" was decommissioned: start it with an empty data directory`)
     }
     const known = this.#member(host)
     if (known === null && this.#members().length >= META_LIMITS.membersMax) {
-      return this.#refuse('full', `there are ${META_LIMITS.membersMax} members`)
+      return this.#refuse('full', `the cluster already has the maximum of ${META_LIMITS.membersMax} members`)
     }
     if (known !== null && incarnation < known.incarnation) {
-      return this.#refuse('superseded', `host "${host}" has started again as incarnation ${known.incarnation}`)
+      return this.#refuse('superseded', `node "${host}" has restarted as incarnation ${known.incarnation}`)
     }
     if (known?.fenced && incarnation === known.incarnation) {
-      return this.#refuse('fenced', `incarnation ${incarnation} of host "${host}" is held for gone`)
+      return this.#refuse('fenced', `incarnation ${incarnation} of node "${host}" is fenced`)
     }
     const own = [...new Set(features)].sort()
     const lacking = this.#gates().filter((gate) => !own.includes(gate))
     if (lacking.length > 0) {
-      const detail = `host "${host}" cannot do what this cluster relies on: ${lacking.join(', ')}; upgrade it`
+      const detail = `node "${host}" lacks features that the cluster has enabled: ${lacking.join(', ')}; upgrade it`
       return this.#refuse('lacks-gate', detail)
     }
     const member = { host, incarnation, fenced: false, features: own, leaving: known?.leaving ?? false }
@@ -215,18 +230,18 @@ class Entry {
 
   #fence(host: HostId, incarnation: number): MetaResponse | null {
     const known = this.#member(host)
-    if (known === null) return this.#refuse('unknown', `host "${host}" is no member`)
+    if (known === null) return this.#refuse('unknown', `node "${host}" is not a member`)
     if (incarnation > known.incarnation) {
-      return this.#refuse('unknown', `host "${host}" has never registered as incarnation ${incarnation}`)
+      return this.#refuse('unknown', `node "${host}" has never registered as incarnation ${incarnation}`)
     }
     if (incarnation === known.incarnation && !known.fenced) this.#putMember({ ...known, fenced: true })
     return null
   }
 
   #leave(host: HostId, leaving: boolean): MetaResponse | null {
-    if (this.#get(goneKey(host)) !== null) return this.#refuse('gone', `host "${host}" was decommissioned`)
+    if (this.#get(goneKey(host)) !== null) return this.#refuse('gone', `node "${host}" was decommissioned`)
     const known = this.#member(host)
-    if (known === null) return this.#refuse('unknown', `host "${host}" is no member`)
+    if (known === null) return this.#refuse('unknown', `node "${host}" is not a member`)
     if (known.leaving !== leaving) this.#putMember({ ...known, leaving })
     return null
   }
@@ -240,7 +255,7 @@ class Entry {
     return null
   }
 
-  /** What every member can do, every member may rely on from now on, and whoever joins must be able to do. */
+  /** Enables every feature gate that all members support. From then on, a node must support it to join. */
   #openGates(): void {
     if (this.#setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return
     const [first, ...rest] = this.#members()
@@ -294,7 +309,7 @@ class Entry {
     this.#effects.push(effect)
   }
 
-  /** As earlier commands left it, and this one so far. */
+  /** Reads a record, including the writes of earlier commands and of the current one. */
   #get(key: Uint8Array): MetaChange | null {
     const value = this.#view().get(key)
     return value === undefined ? null : readRecord(key, value)

@@ -1,12 +1,12 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { MetaCommand } from './contract.ts'
 
-/** All of it is held in memory on every node, so all of it is small. */
+/** Limits on the cluster metadata. They are low because every node keeps all of it in memory. */
 export const META_LIMITS = {
-  /** Of a host id, a service, a feature, a section, a name: bytes of UTF-8. */
+  /** Maximum UTF-8 length of a node id or of the name of a service, feature, section or setting. */
   nameBytesMax: 512,
   valueBytesMax: 64 * 1024,
-  /** Settings together: names and values. */
+  /** Maximum total size of all settings, including their names. */
   settingsBytesMax: 16 * 2 ** 20,
   settingsMax: 100_000,
   changesMax: 100,
@@ -14,31 +14,32 @@ export const META_LIMITS = {
   membersMax: 256,
 } as const
 
-/** What a command counts for in queues: few are under way, and most are small. */
+/** The size that each command is charged in queues. A constant suffices because commands are rare and mostly small. */
 export const META_RANGE_BYTES = 1_024
 
-/** Throws INVALID_ARGUMENT where a command must not be proposed. */
+/** Validates a command before it is proposed. Throws INVALID_ARGUMENT. */
 export function checkCommand(command: MetaCommand): void {
   for (const name of namesOf(command)) checkName(name)
   if ('incarnation' in command && !(Number.isSafeInteger(command.incarnation) && command.incarnation >= 0)) {
-    refuse(`"${command.incarnation}" is no incarnation`)
+    refuse(`"${command.incarnation}" is not a valid incarnation`)
   }
   if (command.type === 'register' && command.features.length > META_LIMITS.featuresMax) {
-    refuse(`${command.features.length} features are more than ${META_LIMITS.featuresMax}`)
+    refuse(`${command.features.length} features exceed the limit of ${META_LIMITS.featuresMax}`)
   }
   if (command.type !== 'set') return
   const { changes } = command
   if (changes.length === 0 || changes.length > META_LIMITS.changesMax) {
-    refuse(`it must make 1 to ${META_LIMITS.changesMax} changes, not ${changes.length}`)
+    refuse(`a command must make 1 to ${META_LIMITS.changesMax} changes, not ${changes.length}`)
   }
   for (const { name, value, expected } of changes) {
     if (value !== null && value.length > META_LIMITS.valueBytesMax) {
       refuse(`the value of "${name}" has ${value.length} bytes, more than ${META_LIMITS.valueBytesMax}`)
     }
-    if (expected !== null && !(Number.isSafeInteger(expected) && expected >= 0)) refuse(`"${expected}" is no version`)
+    if (expected !== null && !(Number.isSafeInteger(expected) && expected >= 0))
+      refuse(`"${expected}" is not a valid version`)
   }
   const keys = new Set(changes.map(({ section, name }) => `${section}\0${name}`))
-  if (keys.size < changes.length) refuse('it changes a setting twice')
+  if (keys.size < changes.length) refuse('the command changes a setting twice')
 }
 
 function namesOf(command: MetaCommand): readonly string[] {
@@ -59,12 +60,13 @@ function namesOf(command: MetaCommand): readonly string[] {
 }
 
 function checkName(name: string): void {
-  if (name === '' || name.includes('\0')) refuse(`"${name}" is no name: it must not be empty, nor hold U+0000`)
+  if (name === '' || name.includes('\0'))
+    refuse(`"${name}" is not a valid name: it must not be empty or contain U+0000`)
   if (Buffer.byteLength(name) > META_LIMITS.nameBytesMax) {
     refuse(`a name has ${Buffer.byteLength(name)} bytes, more than ${META_LIMITS.nameBytesMax}`)
   }
 }
 
 function refuse(why: string): never {
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot change the cluster's records: ${why}`)
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot change the cluster metadata: ${why}`)
 }

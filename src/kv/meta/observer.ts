@@ -6,19 +6,19 @@ import { difference, MetaState } from './state.ts'
 export type MetaListener = (change: MetaChange, state: MetaState) => void
 
 /**
- * A node's memory of the `meta` range, of which it holds a replica. Whoever listens is told each change once, in order,
- * also those that came as a snapshot. When the replica moves away, what was known last stays.
+ * Keeps the cluster metadata in memory on a node that has a meta replica. Listeners get each change once and in order,
+ * including those that arrive in a snapshot. If the replica is removed, the last known state is kept.
  */
 export class MetaObserver implements RangeObserver<MetaChange> {
   #state = new MetaState()
   readonly #listeners = new Set<MetaListener>()
 
-  /** As of the last applied entry. */
+  /** The state as of the last applied entry. */
   get state(): MetaState {
     return this.#state
   }
 
-  /** Tells what is known now, and from then on what changes. The returned function ends it. */
+  /** Replays the current state to `listener`, then reports each change. Returns a function that unsubscribes. */
   watch(listener: MetaListener): () => void {
     for (const change of this.#state.changes()) listener(change, this.#state)
     this.#listeners.add(listener)
@@ -28,7 +28,7 @@ export class MetaObserver implements RangeObserver<MetaChange> {
   opened(_range: RangeDescriptor, reader: Reader): void {
     const before = this.#state
     this.#state = readState(reader)
-    for (const change of difference(before, this.#state)) this.#tell(change)
+    for (const change of difference(before, this.#state)) this.#notify(change)
   }
 
   applied(_range: RangeDescriptor, { effects, reader }: Applied<MetaChange>): void {
@@ -36,13 +36,13 @@ export class MetaObserver implements RangeObserver<MetaChange> {
     this.#state.revision = readBooks(reader.get(booksKey)).revision
     for (const change of effects) {
       this.#state.apply(change)
-      this.#tell(change)
+      this.#notify(change)
     }
   }
 
   closed(): void {}
 
-  #tell(change: MetaChange): void {
+  #notify(change: MetaChange): void {
     for (const listener of this.#listeners) listener(change, this.#state)
   }
 }

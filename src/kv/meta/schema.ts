@@ -4,15 +4,15 @@ import { ByteReader, ByteWriter } from '../range/wire.ts'
 import type { ClusterRecord, GoneHost, Member, MetaChange, Origin, Setting } from './contract.ts'
 
 /**
- * How the cluster's records lie in their family. Names are UTF-8 and never hold U+0000:
+ * The key layout of the cluster metadata. Names are UTF-8 and never contain U+0000:
  *
  *     0x01                           -> cluster: id | name | founder | foundedMs
  *     0x02 service                   -> origin: store | created u8
  *     0x03 section 0x00 name         -> setting: setting's version varint | value
- *     0x04 gate                      -> (nothing): it is open
+ *     0x04 gate                      -> (nothing): the feature gate is enabled
  *     0x05 host                      -> member: incarnation varint | flags u8 | count varint | { feature }
  *     0x06 host                      -> gone: goneMs
- *     0x07                           -> books: revision varint | settings varint | bytes varint
+ *     0x07                           -> totals: revision varint | settings varint | bytes varint
  *
  * Every value begins with a version u8.
  */
@@ -23,15 +23,15 @@ const SETTING = 3
 const GATE = 4
 const MEMBER = 5
 const GONE = 6
-const BOOKS = 7
+const TOTALS = 7
 const FENCED = 1
 const LEAVING = 2
 
 export const clusterKey = Buffer.from([CLUSTER])
-export const booksKey = Buffer.from([BOOKS])
-/** Before the first and after the last record of a snapshot. */
+export const booksKey = Buffer.from([TOTALS])
+/** The bounds of the records that a snapshot includes. */
 export const recordsStart = Buffer.from([CLUSTER])
-export const recordsEnd = Buffer.from([BOOKS])
+export const recordsEnd = Buffer.from([TOTALS])
 
 export function originKey(service: string): Uint8Array {
   return named(ORIGIN, service)
@@ -107,10 +107,10 @@ export function goneValue({ goneMs }: GoneHost): Uint8Array {
 }
 
 export interface Books {
-  /** Counts the entries that changed something. */
+  /** The number of Raft entries that have changed something. */
   revision: number
   settings: number
-  /** Of their keys and values. */
+  /** The total size of the settings' keys and values. */
   bytes: number
 }
 
@@ -127,7 +127,7 @@ export function readBooks(value: Uint8Array | undefined): Books {
   return read(value, (reader) => ({ revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }))
 }
 
-/** A record as the change that makes it; throws STORAGE_FAILED where the bytes are none. */
+/** Decodes a record as the change that creates it. Throws STORAGE_FAILED if it is corrupt. */
 export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
   const name = Buffer.from(key.buffer, key.byteOffset, key.length).toString('utf8', 1)
   switch (key[0]) {
@@ -144,7 +144,7 @@ export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
     case GONE:
       return { type: 'gone', gone: read(value, (reader) => ({ host: name as HostId, goneMs: reader.varint() })) }
     default:
-      throw damaged(`a record has kind ${key[0]}`)
+      throw damaged(`a record has the unknown kind ${key[0]}`)
   }
 }
 
@@ -180,12 +180,12 @@ function begin(): ByteWriter {
 function read<T>(value: Uint8Array, body: (reader: ByteReader) => T): T {
   const reader = new ByteReader(value)
   const version = reader.u8()
-  if (version !== RECORD_VERSION) throw damaged(`a record has version ${version}`)
+  if (version !== RECORD_VERSION) throw damaged(`a record has the unknown version ${version}`)
   const record = body(reader)
   reader.end()
   return record
 }
 
 function damaged(why: string): BrokerError {
-  return new BrokerError('STORAGE_FAILED', `Cannot read the cluster's records: ${why}`)
+  return new BrokerError('STORAGE_FAILED', `Cannot read the cluster metadata: ${why}`)
 }

@@ -1,12 +1,12 @@
 import { unreachable } from '../../base/assert.ts'
 import type { ClusterRecord, GoneHost, Member, MetaChange, Origin, Setting } from './contract.ts'
 
-/** The cluster's records in memory, as of some revision. */
+/** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
   revision = 0
   cluster: ClusterRecord | null = null
   readonly origins = new Map<string, Origin>()
-  /** By section, then by name. */
+  /** Settings by section and name. */
   readonly settings = new Map<string, Map<string, Setting>>()
   readonly gates = new Set<string>()
   readonly members = new Map<string, Member>()
@@ -47,7 +47,7 @@ export class MetaState {
     return this.gates.has(gate)
   }
 
-  /** Whether this process may act: it is the newest of its host, and nobody holds it for gone. */
+  /** True if this incarnation is fenced or superseded, or its node was decommissioned. */
   isFenced(host: string, incarnation: number): boolean {
     if (this.gone.has(host)) return true
     const member = this.members.get(host)
@@ -55,7 +55,7 @@ export class MetaState {
     return incarnation < member.incarnation || (incarnation === member.incarnation && member.fenced)
   }
 
-  /** The changes that make an empty state into this one. */
+  /** Returns the changes that build this state from an empty one. */
   changes(): MetaChange[] {
     const settings = [...this.settings.values()].flatMap((section) => [...section.values()])
     return [
@@ -80,7 +80,7 @@ export class MetaState {
   }
 }
 
-/** The changes that make `before` into `after`, which is later. */
+/** Returns the changes that turn `before` into the later state `after`. */
 export function difference(before: MetaState, after: MetaState): MetaChange[] {
   const known = new Set(before.changes().map(identity))
   const removed: MetaChange[] = []
@@ -92,7 +92,10 @@ export function difference(before: MetaState, after: MetaState): MetaChange[] {
   return [...removed, ...after.changes().filter((change) => !known.has(identity(change)))]
 }
 
-/** The same for equal changes. A setting is told by its version, so values need not be compared. */
+/**
+ * Returns a key that is equal for equal changes. A setting is identified by its version, so values need not be
+ * compared.
+ */
 function identity(change: MetaChange): string {
   switch (change.type) {
     case 'cluster':

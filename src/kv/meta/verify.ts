@@ -3,13 +3,16 @@ import type { Reader } from '../range/coprocessor.ts'
 import { demand, type VerifyReport, visitRecords } from '../range/verify.ts'
 import { booksKey, readBooks, readRecord, recordsStart } from './schema.ts'
 
-/** Reads every record of the `meta` range: each must be one, and no setting newer than the books. */
+/**
+ * Checks that every record of the meta range can be decoded, and that no setting is newer than the range's revision.
+ */
 export function verifyMeta(reader: Reader, report: VerifyReport): void {
   const { revision } = readBooks(reader.get(booksKey))
   visitRecords(reader, report, (key, value) => {
     if (compareBytes(key, booksKey) === 0) return
-    demand(compareBytes(key, recordsStart) >= 0, 'The key is not one of a record')
+    demand(compareBytes(key, recordsStart) >= 0, 'The key is not a valid record key')
     const change = readRecord(key, value)
-    if (change.type === 'setting') demand(change.setting.version <= revision, 'It is newer than the books')
+    if (change.type === 'setting')
+      demand(change.setting.version <= revision, 'The setting is newer than the revision of the range')
   })
 }

@@ -1,16 +1,17 @@
 import type { MetaAnswer, MetaChange, MetaQuery } from './contract.ts'
 import { difference, MetaState } from './state.ts'
 
-/** Of one page. */
+/** The requested size of a snapshot page. */
 const PAGE_BYTES = 256 * 1024
 
 /**
- * The memory of a node without a replica: it asks for pages of a snapshot until it has one of a single revision, and
- * then whether there is a newer one. Its host sends what {@link next} says, now and then, and hands over the answers.
+ * Keeps the cluster metadata current on a node without a meta replica. It fetches snapshot pages until it has a
+ * complete set of one revision, and then polls for a newer one. The driver periodically sends the query from
+ * {@link next} and passes back the response.
  */
 export class MetaWatch {
   #state = new MetaState()
-  /** Pages of the snapshot under way. */
+  /** The pages received so far of the snapshot being fetched. */
   #pages: MetaChange[] = []
   #revision: number | null = null
   #from: Uint8Array | null = null
@@ -19,7 +20,7 @@ export class MetaWatch {
     return this.#state
   }
 
-  /** A snapshot is under way: ask at once. */
+  /** True while a snapshot is incomplete, so that the next query should be sent immediately. */
   get busy(): boolean {
     return this.#from !== null
   }
@@ -29,10 +30,10 @@ export class MetaWatch {
     return { type: 'snapshot', from: this.#from, bytesMax: PAGE_BYTES, unless: this.#from === null ? known : null }
   }
 
-  /** What has changed; empty until a snapshot is whole. */
+  /** Handles a response. Returns the changes once a snapshot is complete, and an empty array before that. */
   answered(answer: MetaAnswer): MetaChange[] {
     if (answer.type !== 'page') return []
-    // A replica may be behind the one that was asked before.
+    // This replica may lag behind the one that was queried before.
     if (answer.revision < this.#state.revision || (this.#from !== null && answer.revision !== this.#revision)) {
       this.#begin()
       return []

@@ -4,66 +4,71 @@ import { fairShare } from './shares.ts'
 import { TenantUse } from './tenant-usage.ts'
 
 export interface LedgerOptions {
-  /** The tenant's settings: the same object until one changes. */
+  /** Returns the tenant's settings. The object stays the same until a value changes. */
   limitsOf(tenant: TenantId): QuotaLimits
-  /** May the tenant use more of it? Null: nobody has a say but the limits. */
+  /** Asks the throttle plugin whether the tenant may use more of a resource. Null if there is no such plugin. */
   allows: ((tenant: TenantId, resource: Resource) => boolean) | null
-  /** Somebody was refused or slowed since the last look. */
+  /** Called if a request was refused or delayed by this quota since the last scan. */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
-  /** What {@link Ledger.reportOf} gives should reach the other nodes now, not at the next beat. */
+  /** Requests that {@link Ledger.reportOf} be sent to the other nodes now, ahead of the next periodic report. */
   hurry(tenant: TenantId): void
-  /** What the tenant has in ranges that this node leads. Absent: there are none. */
+  /** Returns the tenant's usage in the ranges that this node leads. Absent if the node has no ranges. */
   storedOf?(tenant: TenantId): StoredUse
 }
 
-/** How much a node has of each resource, or would use a second. */
-type Lines = { [resource in Resource]?: number }
+/** A node's usage of each total, and its demand per second for each rate. */
+type ResourceUsage = { [resource in Resource]?: number }
 
-/** By tenant. */
-export type Report = { readonly [tenant: string]: Readonly<Lines> }
+/** A node's usage and demand, by tenant. */
+export type Report = { readonly [tenant: string]: Readonly<ResourceUsage> }
 
-/** Between two ticks: rates are given out in such pieces. */
+/** The interval at which token buckets are refilled. */
 export const TICK_MS = 50
-/** In smaller ones to those who wait: all that a piece lets go comes at once, and other tenants stand behind it. */
+/** The shorter refill interval used while clients wait. Each refill releases a burst that delays other tenants. */
 export const DRIP_MS = 10
-/** Between two adjustments of the nodes' shares. */
-const BEAT_MS = 250
-/** Limits that changed hold after this time, and the throttle plugin is asked again after a tenth of it. */
-const LOOK_MS = 1_000
-const ASK_MS = 100
-/** Tenants that are looked at in one tick, about 0.1 ms; more where all would not have their turn within a look's time. */
-const LOOK_SLICE = 64
-/** A node that lives and is not heard for this long may use its even share. */
-const SILENT_MS = 3_000
-/** The others are not told of what is less than one in so many parts of an even share: it is within {@link fairShare}'s reserve. */
-const TOLD_PART = 40
-/** Several nodes never all use their whole shares: a little more than the quota is given out. */
+/** The interval at which the nodes' shares are recomputed. */
+const REALLOCATE_MS = 250
+/**
+ * The interval at which each tenant is scanned and picks up changed limits. The throttle plugin is polled ten times as
+ * often.
+ */
+const SCAN_MS = 1_000
+const THROTTLE_POLL_MS = 100
+/**
+ * Tenants scanned per tick, which takes about 0.1 ms. More are scanned if needed to cover all within one scan interval.
+ */
+const SCAN_SLICE = 64
+/** A live node that has sent no report for this long is assumed to use its even share. */
+const REPORT_STALE_MS = 3_000
+/** Usage below 1/N of an even share is not reported to other nodes, because {@link fairShare}'s reserve covers it. */
+const REPORT_THRESHOLD_DIVISOR = 40
+/** Nodes never all use their full shares, so slightly more than the quota is allocated. */
 const OVERBOOKED = 1.02
-/** Quiet looks after which a tenant is forgotten. */
+/** The number of idle scans after which a tenant's state is discarded. */
 const IDLE_MAX = 10
 
 /**
- * What all tenants use on this node, and what part of each quota is this node's, as a pure machine.
+ * Tracks the usage of all tenants on this node, and computes this node's share of each quota. A pure state machine.
  *
- * Nodes tell each other four times a second what they would use; all that see the same take shares that add up to the
- * quota. What they see is late, so that a quota holds within a tenth: it is a hint, and no leader is asked.
+ * Nodes report their demand to each other four times per second. Nodes that have the same reports compute shares that
+ * add up to the quota. There is no coordinator and reports lag, so a quota is accurate to about 10 %.
  */
 export class Ledger {
   readonly #options: LedgerOptions
   readonly #uses = new Map<TenantId, TenantUse>()
-  /** What the others said last, by node. */
-  readonly #heard = new Map<string, { atMs: number; report: Report }>()
-  /** The other nodes that live and have clients. */
+  /** The latest report of each other node. */
+  readonly #reports = new Map<string, { atMs: number; report: Report }>()
+  /** The other live nodes that accept clients. */
   #others: readonly string[] = []
-  /** Who waited at the last tick, and until when they have had their room. */
+  /** The tenants that had waiting clients at the last tick, and the time up to which their buckets are refilled. */
   readonly #waiting = new Set<TenantUse>()
   #dripAtMs = 0
   #nowMs = 0
-  #beatAtMs = 0
-  #lookAtMs = 0
-  /** Who is still to be looked at, how many were, and the time since the look before. */
-  #look: { rest: Iterator<TenantUse>; seen: number; elapsedMs: number } | null = null
-  #askAtMs = 0
+  #reallocatedAtMs = 0
+  #scanAtMs = 0
+  /** The scan in progress: the remaining tenants, the number scanned, and the time since the previous scan. */
+  #scan: { rest: Iterator<TenantUse>; seen: number; elapsedMs: number } | null = null
+  #polledAtMs = 0
 
   constructor(options: LedgerOptions) {
     this.#options = options
@@ -75,7 +80,7 @@ export class Ledger {
     const use = new TenantUse(
       tenant,
       () => this.#options.hurry(tenant),
-      (name) => this.#allower(tenant, name),
+      (name) => this.#cachedThrottle(tenant, name),
     )
     use.limit(this.#options.limitsOf(tenant), this.#nodes)
     this.#uses.set(tenant, use)
@@ -84,19 +89,19 @@ export class Ledger {
     return use
   }
 
-  /** The tenant has more or less in ranges that this node leads, or another limit. */
+  /** Call this when a tenant's limits change, or its usage in the ranges that this node leads. */
   storedChanged(tenant: TenantId): void {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return this.#addStored(known)
     const limits = this.#options.limitsOf(tenant)
-    // Its clients may be on other nodes, which must hear of it.
+    // Track the tenant even without local clients, because the nodes that have its clients need this usage.
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
-  /** The other nodes that live and have clients. */
+  /** Sets the other live nodes that accept clients. */
   setOthers(others: readonly string[]): void {
     const gone = this.#others.filter((node) => !others.includes(node))
-    for (const node of gone) this.#heard.delete(node)
+    for (const node of gone) this.#reports.delete(node)
     this.#others = others
     for (const use of this.#uses.values()) {
       use.limit(use.limits!, this.#nodes)
@@ -105,53 +110,53 @@ export class Ledger {
   }
 
   /**
-   * From a node with clients, or with ranges only.
-   * @param whole false: the other tenants are as they were
+   * Records the report of another node, which may be one that only stores ranges.
+   * @param whole false for a partial report, which leaves the other tenants unchanged
    */
   heard(node: string, report: Report, whole: boolean, nowMs: number): void {
-    const before = this.#heard.get(node)?.report ?? {}
-    this.#heard.set(node, { atMs: nowMs, report: whole ? report : { ...before, ...report } })
+    const before = this.#reports.get(node)?.report ?? {}
+    this.#reports.set(node, { atMs: nowMs, report: whole ? report : { ...before, ...report } })
     for (const tenant of new Set([...(whole ? Object.keys(before) : []), ...Object.keys(report)])) {
       const use = this.#uses.get(tenant as TenantId)
       if (use !== undefined) this.#addOthers(use)
     }
   }
 
-  /** To be called every {@link TICK_MS}. True: it is time for a {@link report} to the others. */
+  /** Call this every {@link TICK_MS}. Returns true when it is time to send a {@link report} to the other nodes. */
   tick(nowMs: number): boolean {
     const elapsedMs = this.#nowMs === 0 ? 0 : nowMs - this.#nowMs
-    if (elapsedMs === 0) this.#beatAtMs = this.#lookAtMs = nowMs
+    if (elapsedMs === 0) this.#reallocatedAtMs = this.#scanAtMs = nowMs
     this.#nowMs = nowMs
-    if (this.#options.allows !== null && nowMs - this.#askAtMs >= ASK_MS) {
-      this.#askAtMs = nowMs
+    if (this.#options.allows !== null && nowMs - this.#polledAtMs >= THROTTLE_POLL_MS) {
+      this.#polledAtMs = nowMs
       for (const use of this.#uses.values()) use.check(nowMs)
     }
-    const beats = nowMs - this.#beatAtMs >= BEAT_MS
-    if (beats) this.#beat(nowMs)
+    const beats = nowMs - this.#reallocatedAtMs >= REALLOCATE_MS
+    if (beats) this.#reallocate(nowMs)
     for (const use of this.#uses.values()) {
       use.tick()
       use.fill(this.#waiting.delete(use) ? nowMs - this.#dripAtMs : elapsedMs, nowMs)
       if (use.waits) this.#waiting.add(use)
     }
     this.#dripAtMs = nowMs
-    this.#lookAtSome(nowMs)
+    this.#scanSome(nowMs)
     return beats
   }
 
-  /** True where {@link drip} is wanted until the next tick. */
+  /** True if {@link drip} should be called between now and the next tick. */
   get drips(): boolean {
     return this.#waiting.size > 0
   }
 
-  /** Gives those who wait the part of the next tick's room that is due by now. */
+  /** Refills the buckets of tenants with waiting clients, for the time elapsed since the last refill. */
   drip(nowMs: number): void {
     for (const use of this.#waiting) use.fill(nowMs - this.#dripAtMs, nowMs)
     this.#dripAtMs = nowMs
   }
 
-  /** What this node has and would use, as far as it matters to the others: a limit is near, or may be. */
+  /** Returns this node's usage and demand, omitting amounts that are negligible compared with the limit. */
   report(): Report {
-    const report: Record<string, Lines> = {}
+    const report: Record<string, ResourceUsage> = {}
     for (const use of this.#uses.values()) {
       const lines = this.reportOf(use)
       if (Object.keys(lines).length > 0) report[use.tenant] = lines
@@ -159,16 +164,16 @@ export class Ledger {
     return report
   }
 
-  reportOf(use: TenantUse): Lines {
-    const lines: Lines = {}
+  reportOf(use: TenantUse): ResourceUsage {
+    const lines: ResourceUsage = {}
     const nodes = this.#nodes
     for (const name of use.limitedTotals) {
       const total = use.totals[name]
-      if (total.tell() * nodes * TOLD_PART > total.limit) lines[name] = total.own
+      if (total.tell() * nodes * REPORT_THRESHOLD_DIVISOR > total.limit) lines[name] = total.own
     }
     for (const name of use.limitedRates) {
       const { limit, wanted } = use.rates[name]
-      if (wanted * nodes * TOLD_PART > limit) lines[name] = Math.round(wanted * 100) / 100
+      if (wanted * nodes * REPORT_THRESHOLD_DIVISOR > limit) lines[name] = Math.round(wanted * 100) / 100
     }
     return lines
   }
@@ -177,22 +182,22 @@ export class Ledger {
     return this.#others.length + 1
   }
 
-  #beat(nowMs: number): void {
-    const elapsedMs = nowMs - this.#beatAtMs
-    this.#beatAtMs = nowMs
-    this.#forgetSilent(nowMs)
+  #reallocate(nowMs: number): void {
+    const elapsedMs = nowMs - this.#reallocatedAtMs
+    this.#reallocatedAtMs = nowMs
+    this.#dropStaleReports(nowMs)
     const reports = this.#others.flatMap((node) => {
-      const heard = this.#heard.get(node)
-      return heard !== undefined && nowMs - heard.atMs < SILENT_MS ? [heard.report] : []
+      const heard = this.#reports.get(node)
+      return heard !== undefined && nowMs - heard.atMs < REPORT_STALE_MS ? [heard.report] : []
     })
-    const heardPart = (reports.length + 1) / this.#nodes
-    const given = this.#others.length === 0 ? 1 : heardPart * OVERBOOKED
+    const reportedFraction = (reports.length + 1) / this.#nodes
+    const given = this.#others.length === 0 ? 1 : reportedFraction * OVERBOOKED
     for (const use of this.#uses.values()) {
       if (use.limitedRates.length === 0) continue
       const lines = reports.map((report) => report[use.tenant])
       for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        // The others reckon with what they were told last: so does this node.
+        // Use the demand that this node last reported, so that all nodes compute from the same input.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
         rate.beat(elapsedMs, rate.limit / this.#nodes)
@@ -200,26 +205,26 @@ export class Ledger {
     }
   }
 
-  #lookAtSome(nowMs: number): void {
-    if (this.#look === null) {
-      if (nowMs - this.#lookAtMs < LOOK_MS) return
-      this.#look = { rest: this.#uses.values(), seen: 0, elapsedMs: nowMs - this.#lookAtMs }
-      this.#lookAtMs = nowMs
+  #scanSome(nowMs: number): void {
+    if (this.#scan === null) {
+      if (nowMs - this.#scanAtMs < SCAN_MS) return
+      this.#scan = { rest: this.#uses.values(), seen: 0, elapsedMs: nowMs - this.#scanAtMs }
+      this.#scanAtMs = nowMs
     }
-    const look = this.#look
-    const part = (nowMs - this.#lookAtMs + 2 * TICK_MS) / LOOK_MS
-    const until = part >= 1 ? Number.POSITIVE_INFINITY : Math.max(look.seen + LOOK_SLICE, this.#uses.size * part)
-    for (; look.seen < until; look.seen++) {
-      const next = look.rest.next()
+    const scan = this.#scan
+    const part = (nowMs - this.#scanAtMs + 2 * TICK_MS) / SCAN_MS
+    const until = part >= 1 ? Number.POSITIVE_INFINITY : Math.max(scan.seen + SCAN_SLICE, this.#uses.size * part)
+    for (; scan.seen < until; scan.seen++) {
+      const next = scan.rest.next()
       if (next.done) {
-        this.#look = null
+        this.#scan = null
         return
       }
-      this.#lookAt(next.value, look.elapsedMs)
+      this.#scanTenant(next.value, scan.elapsedMs)
     }
   }
 
-  #lookAt(use: TenantUse, elapsedMs: number): void {
+  #scanTenant(use: TenantUse, elapsedMs: number): void {
     const { tenant } = use
     const limits = this.#options.limitsOf(tenant)
     if (limits !== use.limits) use.limit(limits, this.#nodes)
@@ -242,11 +247,14 @@ export class Ledger {
     if (use.idle > IDLE_MAX) this.#uses.delete(tenant)
   }
 
-  /** Nobody says when a node without clients dies: others lead its ranges then. */
-  #forgetSilent(nowMs: number): void {
-    for (const [node, { atMs }] of this.#heard) {
-      if (nowMs - atMs < SILENT_MS || this.#others.includes(node)) continue
-      this.#heard.delete(node)
+  /**
+   * Drops the stale reports of storage-only nodes. Their failure is not signalled here, and other nodes take over their
+   * ranges.
+   */
+  #dropStaleReports(nowMs: number): void {
+    for (const [node, { atMs }] of this.#reports) {
+      if (nowMs - atMs < REPORT_STALE_MS || this.#others.includes(node)) continue
+      this.#reports.delete(node)
       for (const use of this.#uses.values()) this.#addOthers(use)
     }
   }
@@ -259,19 +267,19 @@ export class Ledger {
   #addOthers(use: TenantUse): void {
     for (const name of TOTALS) {
       let sum = 0
-      for (const { report } of this.#heard.values()) sum += report[use.tenant]?.[name] ?? 0
+      for (const { report } of this.#reports.values()) sum += report[use.tenant]?.[name] ?? 0
       use.totals[name].setOthers(sum)
     }
   }
 
-  /** What the throttle plugin says, kept for a moment: it is never asked for each message. */
-  #allower(tenant: TenantId, resource: Resource): () => boolean {
+  /** Returns a function that caches the throttle plugin's decision briefly, so that it is never called per message. */
+  #cachedThrottle(tenant: TenantId, resource: Resource): () => boolean {
     const { allows } = this.#options
     if (allows === null) return always
     let askedAtMs = Number.NEGATIVE_INFINITY
     let allowed = true
     return () => {
-      if (this.#nowMs - askedAtMs >= ASK_MS) {
+      if (this.#nowMs - askedAtMs >= THROTTLE_POLL_MS) {
         askedAtMs = this.#nowMs
         allowed = allows(tenant, resource)
       }

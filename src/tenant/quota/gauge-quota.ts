@@ -1,28 +1,31 @@
-/** Something of which a tenant may have so much at a time: what this node has of it, and what others said they have. */
+/**
+ * A quota on the amount of a resource that a tenant holds at a time. It adds this node's usage to what other nodes
+ * report.
+ */
 export class Total {
-  /** Of the tenant, on all nodes together. */
+  /** The tenant's cluster-wide limit. */
   limit = Number.POSITIVE_INFINITY
-  /** Somebody was refused since the last look. */
+  /** True if a request was refused since the last scan. */
   exceeded = false
-  /** Asked for in vain, in all. */
+  /** The total amount refused. */
   refused = 0
   #own = 0
-  /** Not of clients here, but in ranges that this node leads. */
+  /** Usage in the ranges that this node leads, as opposed to usage by its own clients. */
   #stored = 0
   #others = 0
-  /** Let in here, and not yet counted where it is stored: of this second and of the one before. */
+  /** Amounts admitted here that the range leader has not yet counted, in the current and the previous second. */
   #claimed = 0
   #claimedBefore = 0
-  /** What the other nodes know of {@link own}. */
-  #told = 0
-  /** The other nodes are told at once of a greater difference. */
+  /** The value of {@link own} that was last reported to the other nodes. */
+  #reported = 0
+  /** A change of this size since the last report is reported immediately. */
   #stepMax = Number.POSITIVE_INFINITY
-  readonly #hurry: () => void
+  readonly #reportNow: () => void
   readonly #allows: () => boolean
 
-  /** @param allows what the throttle plugin says */
+  /** @param allows returns the throttle plugin's decision */
   constructor(hurry: () => void, allows: () => boolean) {
-    this.#hurry = hurry
+    this.#reportNow = hurry
     this.#allows = allows
   }
 
@@ -39,7 +42,7 @@ export class Total {
     return has + amount <= this.limit && this.#allows()
   }
 
-  /** As {@link hasRoom}; counts whoever is sent away. */
+  /** Like {@link hasRoom}, but records a refusal. */
   fits(amount = 1): boolean {
     if (this.hasRoom(amount)) return true
     this.refused += amount
@@ -47,10 +50,10 @@ export class Total {
     return false
   }
 
-  /** Kept by whoever has it. */
+  /** Sets the usage by this node's clients. The component that owns the resource keeps it up to date. */
   setOwn(own: number): void {
     this.#own = own
-    if (Math.abs(this.own - this.#told) >= this.#stepMax) this.#hurry()
+    if (Math.abs(this.own - this.#reported) >= this.#stepMax) this.#reportNow()
   }
 
   setStored(stored: number): void {
@@ -64,20 +67,23 @@ export class Total {
     this.#others = others
   }
 
-  /** Counts here until it is counted where it is stored, two seconds at most. Negative: it did not come to that. */
+  /**
+   * Reserves an amount until the range leader has counted it, for at most two seconds. A negative amount cancels a
+   * reservation.
+   */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
   }
 
-  /** The nodes together may go beyond the limit by a twentieth while they do not know of each other. */
+  /** Sets the limit. Between reports, the nodes together can exceed it by 5 %. */
   setLimit(limit: number, nodes: number): void {
     this.limit = limit
     this.#stepMax = nodes > 1 ? Math.max(1, limit / 20 / nodes) : Number.POSITIVE_INFINITY
   }
 
   tell(): number {
-    this.#told = this.own
-    return this.#told
+    this.#reported = this.own
+    return this.#reported
   }
 
   look(): void {
@@ -85,7 +91,7 @@ export class Total {
     this.#claimed = 0
   }
 
-  /** What is new was claimed before. */
+  /** Releases reservations, oldest first, as the reported usage grows to include them. */
   #settle(grown: number): void {
     if (grown <= 0) return
     const before = Math.min(grown, this.#claimedBefore)

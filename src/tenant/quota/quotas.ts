@@ -17,21 +17,21 @@ export interface QuotasOptions {
   throttle?: ThrottlePlugin
 }
 
-/** The way to the other nodes. */
+/** Sends usage reports to the other nodes. */
 export interface QuotaExchange {
-  /** @param whole false: only of tenants that changed a lot */
+  /** @param whole false for a partial report, with only the tenants whose usage changed sharply */
   tell(report: Report, whole: boolean): void
 }
 
-/** What tenants have in the ranges that this node leads. */
+/** Provides each tenant's usage in the ranges that this node leads. */
 export interface StoredSource {
-  /** Tenants that have more or less than when it was asked last. */
+  /** Returns the tenants whose usage has changed since the last call. */
   changes(): Iterable<TenantId>
   of(tenant: TenantId): StoredUse
 }
 
-/** An event for a tenant and a resource is told once in this time. */
-const TOLD_MS = 60_000
+/** `tenant.quota` is emitted at most once in this period for each tenant and resource. */
+const EVENT_PERIOD_MS = 60_000
 const NOTHING_STORED: StoredUse = {
   persistentSessions: 0,
   persistentSessionBytes: 0,
@@ -39,20 +39,23 @@ const NOTHING_STORED: StoredUse = {
   sharedSubscriptions: 0,
 }
 
-/** Tenants that are counted by name. */
+/** Maximum number of tenants with their own metric label. */
 const TENANTS_MAX = 1_000
 
-/** The host of {@link Ledger}: gives it the time, tells when a limit is reached, and lets it hear of the other nodes. */
+/**
+ * The driver of {@link Ledger}. It runs the timers, exchanges reports with other nodes, and emits `tenant.quota`
+ * events.
+ */
 export class Quotas implements QuotaBook, MetricSource {
   readonly #options: QuotasOptions
   readonly #ledger: Ledger
-  readonly #told = new Set<string>()
-  #toldSinceMs = 0
-  /** By tenant, then resource. */
+  readonly #reported = new Set<string>()
+  #reportedSinceMs = 0
+  /** Seconds in which a quota was exceeded, by tenant and resource. */
   readonly #exceeded = new Map<string, Map<Resource, number>>()
   #exchange: QuotaExchange | null = null
   #stored: StoredSource | null = null
-  #hurried = new Set<TenantId>()
+  #urgent = new Set<TenantId>()
   #endTicks: () => void = () => {}
 
   constructor(options: QuotasOptions) {
@@ -62,7 +65,7 @@ export class Quotas implements QuotaBook, MetricSource {
       limitsOf: (tenant) => settings.of(tenant),
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
       exceeded: (tenant, resource, limit) => this.#noteExceeded(tenant, resource, limit),
-      hurry: (tenant) => this.#hurry(tenant),
+      hurry: (tenant) => this.#reportNow(tenant),
       storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
     })
     settings.onChange((tenant) => this.#ledger.storedChanged(tenant))
@@ -80,17 +83,17 @@ export class Quotas implements QuotaBook, MetricSource {
     return this.#ledger.of(tenant)
   }
 
-  /** What the tenant has on this node, or used a second. */
+  /** Returns the tenant's usage on this node: the current amount of each total, and each rate per second. */
   usage(tenant: TenantId): Record<Resource, number> {
     const { totals, rates } = this.#ledger.of(tenant)
-    const figures = [
+    const entries = [
       ...TOTALS.map((name) => [name, totals[name].own]),
       ...RATES.map((name) => [name, rates[name].perSecond]),
     ]
-    return Object.fromEntries(figures) as Record<Resource, number>
+    return Object.fromEntries(entries) as Record<Resource, number>
   }
 
-  /** @param stored counted here for all nodes */
+  /** @param stored usage in the ranges that this node leads, which it reports on behalf of the cluster */
   connect(exchange: QuotaExchange, stored: StoredSource): void {
     this.#exchange = exchange
     this.#stored = stored
@@ -105,7 +108,7 @@ export class Quotas implements QuotaBook, MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Seconds in which a tenant was refused something or slowed, as a quota was used up'
+    const help = 'Seconds in which a tenant was refused or delayed because a quota was exhausted.'
     for (const [tenant, resources] of this.#exceeded) {
       for (const [resource, seconds] of resources) {
         sink.counter('flockmq_quota_exceeded_seconds_total', help, seconds, { tenant, resource })
@@ -129,14 +132,14 @@ export class Quotas implements QuotaBook, MetricSource {
     })
   }
 
-  /** All that is gathered in this turn goes in one message. */
-  #hurry(tenant: TenantId): void {
+  /** Sends a tenant's usage ahead of the periodic report. Calls in one event loop iteration share a message. */
+  #reportNow(tenant: TenantId): void {
     if (this.#exchange === null) return
-    this.#hurried.add(tenant)
-    if (this.#hurried.size > 1) return
+    this.#urgent.add(tenant)
+    if (this.#urgent.size > 1) return
     this.#options.clock.after(0, () => {
-      const report = Object.fromEntries([...this.#hurried].map((each) => [each, this.#ledger.reportOf(this.of(each))]))
-      this.#hurried.clear()
+      const report = Object.fromEntries([...this.#urgent].map((each) => [each, this.#ledger.reportOf(this.of(each))]))
+      this.#urgent.clear()
       this.#exchange?.tell(report, false)
     })
   }
@@ -147,13 +150,13 @@ export class Quotas implements QuotaBook, MetricSource {
     if (resources === undefined) this.#exceeded.set(name, (resources = new Map()))
     resources.set(resource, (resources.get(resource) ?? 0) + 1)
     const { clock, events } = this.#options
-    if (clock.monotonic() - this.#toldSinceMs >= TOLD_MS) {
-      this.#told.clear()
-      this.#toldSinceMs = clock.monotonic()
+    if (clock.monotonic() - this.#reportedSinceMs >= EVENT_PERIOD_MS) {
+      this.#reported.clear()
+      this.#reportedSinceMs = clock.monotonic()
     }
     const key = `${tenant}\0${resource}`
-    if (this.#told.has(key)) return
-    this.#told.add(key)
+    if (this.#reported.has(key)) return
+    this.#reported.add(key)
     events.report('tenant.quota', tenant, '', 0, { resource, limit })
   }
 }

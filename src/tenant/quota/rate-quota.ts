@@ -1,62 +1,65 @@
-/**
- * Something that a tenant uses up by the second, on this node.
- *
- * Hot path: {@link take} and {@link TenantUse.charge} run for each read and each run of messages; they read no clock, as
- * the room is filled by the ticks of {@link Ledger}.
- */
+/** The capacity of a token bucket, in seconds of this node's share. */
 import { Fifo } from '../../base/fifo.ts'
 
-const SAVED_SECONDS = 0.25
-/** Whoever waits beyond is refused at once. */
-const ASKS_MAX = 10_000
-/** Whoever would stand by beyond is refused: each holds a connection. */
+const BURST_SECONDS = 0.25
+/** Maximum number of waiting requests. Further ones are refused immediately. */
+const WAITERS_MAX = 10_000
+/** Maximum number of standby requests. Each holds a connection open, so further ones are refused. */
 const STANDBY_MAX = 1_000
 
-interface Ask {
+interface Waiter {
   amount: number
   untilMs: number
   standbyMs: number
   done: (granted: boolean) => void
 }
 
+/**
+ * A token bucket for this node's share of one of a tenant's rate quotas.
+ *
+ * Hot path: {@link take} and {@link TenantUse.charge} run for every socket read and every batch of messages. They do not
+ * read the clock, because the ticks of {@link Ledger} refill the bucket.
+ */
 export class Rate {
-  /** In all, since the tenant was first seen here. */
+  /** The total amount used since this node first saw the tenant. */
   used = 0
-  /** Asked for in vain, in all. */
+  /** The total amount refused. */
   refused = 0
-  /** What may be used until the next tick; below 0: used in advance. Infinity = no limit. */
+  /** The tokens in the bucket. Negative after an overdraft, and Infinity if there is no limit. */
   room = Number.POSITIVE_INFINITY
-  /** Of the tenant, on all nodes together. */
+  /** The tenant's cluster-wide limit per second. */
   limit = Number.POSITIVE_INFINITY
-  /** This node's part of it. */
+  /** This node's share of the limit. */
   share = Number.POSITIVE_INFINITY
-  /** The throttle plugin says no. */
+  /** True while the throttle plugin denies this resource. */
   denied = false
-  /** Somebody was refused or had to wait since the last tick. */
+  /** True if a request was refused or delayed since the last tick. */
   starved = false
-  /** The same, since the last look. */
+  /** True if a request was refused or delayed since the last scan. */
   exceeded = false
-  /** As of the last second. */
+  /** The usage measured over the last second. */
   perSecond = 0
-  /** What this node would use a second, as of the last beat. */
+  /** This node's estimated demand per second, as of the last reallocation. */
   wanted = 0
   readonly #allows: () => boolean
-  readonly #asks = new Fifo<Ask>()
-  /** Asks whose time is over, oldest first. */
-  readonly #standby: Ask[] = []
-  /** Since the last beat: how many there were, and how many of them found it starved. */
+  readonly #waiters = new Fifo<Waiter>()
+  /** Requests whose deadline has passed and that may still get leftover tokens, oldest first. */
+  readonly #standby: Waiter[] = []
+  /** The number of ticks since the last reallocation, and how many of them were starved. */
   #ticks = 0
   #starvedTicks = 0
-  #usedAtBeat = 0
-  #usedAtLook = 0
+  #usedAtReallocation = 0
+  #usedAtScan = 0
   #usedAtCheck = 0
 
-  /** @param allows what the throttle plugin says */
+  /** @param allows returns the throttle plugin's decision */
   constructor(allows: () => boolean) {
     this.#allows = allows
   }
 
-  /** True where there is room: a little more may be used than there is, which the next ones pay for. */
+  /**
+   * Takes tokens and returns true, unless the bucket is empty. It may overdraw the bucket, which delays later requests.
+   */
   take(amount: number): boolean {
     if (this.room <= 0) {
       this.refused += amount
@@ -69,40 +72,40 @@ export class Rate {
   }
 
   /**
-   * As {@link take}, but waits for room, in the order of the asks, until the time is over.
-   * @param standbyMs so much longer it waits for what all later ones leave: who has waited long may have left unnoticed, and in
-   *   one long line all room would go to those
+   * Like {@link take}, but waits for tokens in FIFO order until `untilMs`.
+   * @param standbyMs extra time during which the request gets only tokens that newer requests leave over. A client that
+   * has waited long may have left unnoticed, and in a plain FIFO queue such clients would get all the tokens.
    */
   ask(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
-    if (this.#asks.length === 0 && this.room > 0) return done(this.take(amount))
+    if (this.#waiters.length === 0 && this.room > 0) return done(this.take(amount))
     this.starved = true
-    if (this.#asks.length < ASKS_MAX) return this.#asks.push({ amount, untilMs, standbyMs, done })
+    if (this.#waiters.length < WAITERS_MAX) return this.#waiters.push({ amount, untilMs, standbyMs, done })
     this.refused += amount
     done(false)
   }
 
   get waiting(): number {
-    return this.#asks.length + this.#standby.length
+    return this.#waiters.length + this.#standby.length
   }
 
-  /** Another limit, or another share of it. Who had no limit begins with what a second gives. */
+  /** Sets this node's share. A rate that was unlimited until now starts with a full bucket. */
   setShare(share: number): void {
     if (share === this.share) return
     const whole = this.share === Number.POSITIVE_INFINITY || share === Number.POSITIVE_INFINITY
     this.share = share
-    this.room = whole ? this.#roomMax : Math.min(this.room, this.#roomMax)
+    this.room = whole ? this.#capacity : Math.min(this.room, this.#capacity)
     if (this.denied) this.room = Math.min(0, this.room)
   }
 
-  /** Asks the throttle plugin, where something was used since the last time. */
+  /** Polls the throttle plugin, if the resource was used since the last poll or is currently denied. */
   check(): void {
     if (this.used === this.#usedAtCheck && !this.denied) return
     this.#usedAtCheck = this.used
     this.#deny(!this.#allows())
   }
 
-  /** Notes whether somebody had too little since the last one. */
+  /** Records whether any request was refused or delayed since the last tick. */
   tick(): void {
     this.#ticks++
     if (this.starved || this.waiting > 0) {
@@ -114,44 +117,44 @@ export class Rate {
 
   fill(elapsedMs: number, nowMs: number): void {
     if (!this.denied && this.share < Number.POSITIVE_INFINITY) {
-      this.room = Math.min(this.#roomMax, this.room + (this.share * elapsedMs) / 1000)
+      this.room = Math.min(this.#capacity, this.room + (this.share * elapsedMs) / 1000)
     }
-    this.#answerAsks(nowMs)
-    this.#answerStandby(nowMs)
+    this.#serveWaiters(nowMs)
+    this.#serveStandby(nowMs)
   }
 
   /**
-   * Notes what was used since the last beat. Who had too little all the time is taken to want four times as much, and an
-   * even share at least; who had too little now and then, a little more.
+   * Estimates demand from the usage since the last reallocation. A rate that was starved throughout requests four times
+   * its usage, and at least an even share. One that was starved only occasionally requests slightly more than it used.
    */
   beat(elapsedMs: number, evenShare: number): void {
-    const used = ((this.used - this.#usedAtBeat) * 1000) / elapsedMs
+    const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs
     const starved = this.#starvedTicks / Math.max(1, this.#ticks)
     this.wanted = Math.max(used * (1.05 + 3 * starved ** 2), starved * evenShare, this.wanted / 4)
-    this.#usedAtBeat = this.used
+    this.#usedAtReallocation = this.used
     this.#ticks = 0
     this.#starvedTicks = 0
   }
 
   look(elapsedMs: number): void {
-    this.perSecond = ((this.used - this.#usedAtLook) * 1000) / elapsedMs
-    this.#usedAtLook = this.used
+    this.perSecond = ((this.used - this.#usedAtScan) * 1000) / elapsedMs
+    this.#usedAtScan = this.used
   }
 
-  #answerAsks(nowMs: number): void {
-    for (let ask = this.#asks.peek(); ask !== undefined; ask = this.#asks.peek()) {
-      if (this.room <= 0 && ask.untilMs > nowMs) return
-      this.#asks.shift()
-      if (this.room <= 0 && ask.standbyMs > 0 && this.#standby.length < STANDBY_MAX) this.#standby.push(ask)
-      else ask.done(this.take(ask.amount))
+  #serveWaiters(nowMs: number): void {
+    for (let waiter = this.#waiters.peek(); waiter !== undefined; waiter = this.#waiters.peek()) {
+      if (this.room <= 0 && waiter.untilMs > nowMs) return
+      this.#waiters.shift()
+      if (this.room <= 0 && waiter.standbyMs > 0 && this.#standby.length < STANDBY_MAX) this.#standby.push(waiter)
+      else waiter.done(this.take(waiter.amount))
     }
   }
 
-  #answerStandby(nowMs: number): void {
+  #serveStandby(nowMs: number): void {
     for (let oldest = this.#standby[0]; oldest !== undefined; oldest = this.#standby[0]) {
       if (this.room <= 0 && oldest.untilMs + oldest.standbyMs > nowMs) return
-      const ask = this.room > 0 ? this.#standby.pop()! : this.#standby.shift()!
-      ask.done(this.take(ask.amount))
+      const waiter = this.room > 0 ? this.#standby.pop()! : this.#standby.shift()!
+      waiter.done(this.take(waiter.amount))
     }
   }
 
@@ -162,8 +165,8 @@ export class Rate {
     else if (this.share === Number.POSITIVE_INFINITY) this.room = this.share
   }
 
-  /** What is saved up while less is used: enough for a burst, too little to be seen in the next second. */
-  get #roomMax(): number {
-    return Math.max(1, this.share * SAVED_SECONDS)
+  /** The bucket's capacity: enough for a burst, but too small to distort the rate of the following second. */
+  get #capacity(): number {
+    return Math.max(1, this.share * BURST_SECONDS)
   }
 }

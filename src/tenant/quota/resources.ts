@@ -1,8 +1,8 @@
 import type { IntegerOption, OptionUnit } from '../../base/option.ts'
 
 /**
- * What a tenant can use up, over the whole cluster. `total`: so much at a time; `rate`: so much a second. The limit of each
- * is the tenant's setting of that name with `Max`.
+ * The resources that have a cluster-wide quota per tenant. A `total` limits the amount held at a time, and a `rate` the
+ * amount per second. The limit is the tenant setting with the same name and the suffix `Max`.
  */
 export const RESOURCES = {
   connections: 'total',
@@ -38,7 +38,7 @@ const names = Object.keys(RESOURCES) as Resource[]
 export const TOTALS = names.filter((name): name is TotalName => RESOURCES[name] === 'total')
 export const RATES = names.filter((name): name is RateName => RESOURCES[name] === 'rate')
 
-/** Kept in ranges, whose leaders count it. */
+/** The totals that are stored in ranges and counted by the range leaders. */
 export const STORED = [
   'persistentSessions',
   'persistentSessionBytes',
@@ -47,17 +47,21 @@ export const STORED = [
 ] as const satisfies TotalName[]
 export type StoredUse = Readonly<Record<(typeof STORED)[number], number>>
 
-/** Limits that were settings before there were quotas: 0 means none at all. */
-type Older = 'connections' | 'retainTopics' | 'retainBytes'
-const OLDER: ReadonlySet<Resource> = new Set<Older>(['connections', 'retainTopics', 'retainBytes'])
+/** For these limits, 0 allows nothing. For all other quotas, 0 means no limit. */
+type ZeroAllowsNothing = 'connections' | 'retainTopics' | 'retainBytes'
+const ZERO_ALLOWS_NOTHING: ReadonlySet<Resource> = new Set<ZeroAllowsNothing>([
+  'connections',
+  'retainTopics',
+  'retainBytes',
+])
 
-type QuotaSettings = { [Name in Exclude<Resource, Older> as `${Name}Max`]: number }
+type QuotaSettings = { [Name in Exclude<Resource, ZeroAllowsNothing> as `${Name}Max`]: number }
 export type QuotaLimits = { readonly [Name in Resource as `${Name}Max`]: number }
 
-/** Infinity = no limit. */
+/** Returns the tenant's limit for a resource, or Infinity if there is none. */
 export function limitOf(settings: QuotaLimits, resource: Resource): number {
   const limit = settings[`${resource}Max`]
-  return limit === 0 && !OLDER.has(resource) ? Number.POSITIVE_INFINITY : limit
+  return limit === 0 && !ZERO_ALLOWS_NOTHING.has(resource) ? Number.POSITIVE_INFINITY : limit
 }
 
 type QuotaOption = IntegerOption & { readonly default: number; readonly live: true }
@@ -73,27 +77,39 @@ function quota(unit: OptionUnit, max: number, sentence: string): QuotaOption {
   return { type: 'integer', default: 0, min: 0, max, unit, live: true, sentence: `${sentence}; 0 = no limit.` }
 }
 
-/** For all clients of a tenant on all nodes together. By default nobody is limited. */
+/** Quotas on all clients of a tenant across all nodes. They are unlimited by default. */
 export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOption } = {
-  sessionMemoryBytesMax: bytes('Bytes held in memory for clients: not sent yet, or not handled yet'),
-  persistentSessionsMax: count('Sessions that outlive their connection'),
-  persistentSessionBytesMax: bytes('Bytes waiting for persistent sessions'),
-  transientSubscriptionsMax: count('Subscriptions that end with their connection'),
-  persistentSubscriptionsMax: count('Subscriptions of persistent sessions'),
-  sharedSubscriptionsMax: count('Members of shared subscriptions'),
-  connectsPerSecondMax: perSecond('CONNECTs accepted'),
-  inboundBytesPerSecondMax: bytesPerSecond('Bytes taken from clients, which are read more slowly above it'),
-  inboundMessagesPerSecondMax: perSecond('Messages taken from clients, which are read more slowly above it'),
-  transientSubscribesPerSecondMax: perSecond('Filters subscribed to by transient sessions'),
-  persistentSubscribesPerSecondMax: perSecond('Filters subscribed to by persistent sessions'),
-  transientUnsubscribesPerSecondMax: perSecond('Filters given up by transient sessions; above it they wait'),
-  persistentUnsubscribesPerSecondMax: perSecond('Filters given up by persistent sessions; above it they wait'),
-  transientFanoutBytesPerSecondMax: bytesPerSecond('Bytes sent on to transient subscribers; the rest is dropped'),
-  persistentFanoutBytesPerSecondMax: bytesPerSecond('Bytes put into queues of sessions; above it publishers wait'),
-  retainSetsPerSecondMax: perSecond('Retained messages set; above it publishers wait'),
-  retainSetBytesPerSecondMax: bytesPerSecond('Bytes of retained messages set; above it publishers wait'),
-  retainMatchesPerSecondMax: perSecond('Retained messages sent to new subscribers; above it they wait'),
+  sessionMemoryBytesMax: bytes('Maximum memory used for data that is not yet sent to clients or not yet processed'),
+  persistentSessionsMax: count('Maximum persistent sessions'),
+  persistentSessionBytesMax: bytes('Maximum bytes queued for persistent sessions'),
+  transientSubscriptionsMax: count('Maximum subscriptions of transient sessions, which end with their connection'),
+  persistentSubscriptionsMax: count('Maximum subscriptions of persistent sessions'),
+  sharedSubscriptionsMax: count('Maximum members of all shared subscriptions'),
+  connectsPerSecondMax: perSecond('Maximum rate of accepted connections'),
+  inboundBytesPerSecondMax: bytesPerSecond('Maximum rate of bytes published by clients. Above it, reads are delayed'),
+  inboundMessagesPerSecondMax: perSecond('Maximum rate of messages published by clients. Above it, reads are delayed'),
+  transientSubscribesPerSecondMax: perSecond('Maximum rate of new subscriptions by transient sessions'),
+  persistentSubscribesPerSecondMax: perSecond('Maximum rate of new subscriptions by persistent sessions'),
+  transientUnsubscribesPerSecondMax: perSecond(
+    'Maximum rate of unsubscribes by transient sessions. Above it, they wait',
+  ),
+  persistentUnsubscribesPerSecondMax: perSecond(
+    'Maximum rate of unsubscribes by persistent sessions. Above it, they wait',
+  ),
+  transientFanoutBytesPerSecondMax: bytesPerSecond(
+    'Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped',
+  ),
+  persistentFanoutBytesPerSecondMax: bytesPerSecond(
+    'Maximum rate of bytes queued for persistent sessions. Above it, publishers wait',
+  ),
+  retainSetsPerSecondMax: perSecond('Maximum rate of retained messages stored. Above it, publishers wait'),
+  retainSetBytesPerSecondMax: bytesPerSecond(
+    'Maximum rate of retained message bytes stored. Above it, publishers wait',
+  ),
+  retainMatchesPerSecondMax: perSecond(
+    'Maximum rate of retained messages sent to new subscribers. Above it, they wait',
+  ),
   retainMatchBytesPerSecondMax: bytesPerSecond(
-    'Bytes of retained messages sent to new subscribers; above it they wait',
+    'Maximum rate of retained message bytes sent to new subscribers. Above it, they wait',
   ),
 }

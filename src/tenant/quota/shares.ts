@@ -1,12 +1,16 @@
-/** Part of a quota that is spread over all nodes whatever they use, so that whoever begins finds something. */
+/**
+ * The fraction of a quota that is spread over all nodes regardless of demand, so that an idle node can serve new
+ * traffic.
+ */
 const RESERVE = 0.03
 
 /**
- * What one node may use of a quota, by what each node would use: nobody gets less than a quota shared evenly unless it
- * wants less, and what nobody wants is spread evenly on top. The shares of all nodes that see the same are the quota.
+ * Computes one node's share of a quota from the demand of all nodes. A node gets at least an even share unless it wants
+ * less, and any surplus is divided evenly. Given the same input, the shares of all nodes add up to the quota.
  *
  * Source: max-min fairness, Bertsekas and Gallager, "Data Networks", 6.5.2.
- * @param wanted of each node, this one among them; more than `quota` counts as `quota`
+ * @param wanted the demand of each node, capped at `quota`
+ * @param own this node's index in `wanted`
  */
 export function fairShare(quota: number, wanted: readonly number[], own: number): number {
   const least = (quota * RESERVE) / wanted.length

@@ -3,33 +3,36 @@ import { Total } from './gauge-quota.ts'
 import { Rate } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
-/** Runs of messages that make up a second's worth. */
-const RUNS = 50
-/** A small one. */
+/** One second of the inbound quota is processed in at least this many batches. */
+const BATCHES_PER_SECOND = 50
+/** The assumed size of a small packet, used to convert a byte rate into a message count. */
 const PACKET_BYTES = 64
 
-/** What goes on once its tenant has room again. */
+/** A publisher that is paused until its tenant is within its quotas again. */
 export interface Held {
   resume(): void
 }
 
-/** What one tenant uses on this node, and how much more it may. */
+/** One tenant's resource usage and remaining quota on this node. */
 export class TenantUse {
   readonly tenant: TenantId
   readonly totals: Readonly<Record<TotalName, Total>>
   readonly rates: Readonly<Record<RateName, Rate>>
-  /** Too much came in: whoever brings more messages is to wait, see {@link hold}. */
+  /** True while the tenant is over a publish rate quota. Its publishers must then pause: see {@link hold}. */
   slowed = false
-  /** Messages to receive at a time: the fewer a second there may be, the sooner it must be known that they are used up. */
+  /** Maximum messages to process between quota checks. A lower quota needs smaller batches to avoid overshooting. */
   runMax = Number.POSITIVE_INFINITY
-  /** The settings whose limits hold; whoever gives others, calls {@link limit}. */
+  /** The settings from which the current limits were taken. Call {@link limit} to change them. */
   limits: QuotaLimits | null = null
-  /** Those that have a limit: most tenants have one or two, and all tenants are gone through many times a second. */
+  /**
+   * Only the resources that have a limit. Most tenants have one or two, and all tenants are scanned many times per
+   * second.
+   */
   limitedTotals: readonly TotalName[] = []
   limitedRates: readonly RateName[] = []
-  /** Looks in a row at which nothing had happened. */
+  /** The number of consecutive scans that found no activity. */
   idle = 0
-  /** In the order they came. */
+  /** Paused publishers, in arrival order. */
   readonly #held = new Set<Held>()
   #memoryBytes = 0
   #memoryRound = 0
@@ -41,7 +44,7 @@ export class TenantUse {
     this.rates = record(RATES, (name) => new Rate(allows(name)))
   }
 
-  /** Of what cannot be refused any more: those who bring more of it are slowed. */
+  /** Charges usage that can no longer be refused. If it exceeds the quota, the tenant's publishers are paused. */
   charge(rate: Rate, amount: number): void {
     rate.used += amount
     rate.room -= amount
@@ -50,13 +53,16 @@ export class TenantUse {
     this.slowed = true
   }
 
-  /** Messages that clients published, with their packets' bytes. */
+  /** Charges published messages and their packet bytes. */
   receive(count: number, bytes: number): void {
     this.charge(this.rates.inboundMessagesPerSecond, count)
     this.charge(this.rates.inboundBytesPerSecond, bytes)
   }
 
-  /** For whoever cannot be slowed, and is refused instead: the first of these rates that is used up; null where none is. */
+  /**
+   * Returns the first of these rates that is exhausted, or null. For callers that cannot be paused and are refused
+   * instead.
+   */
   spent(names: readonly RateName[]): RateName | null {
     for (const name of names) {
       const rate = this.rates[name]
@@ -67,17 +73,20 @@ export class TenantUse {
     return null
   }
 
-  /** Lets somebody wait until the tenant is slowed no more; in order, one at a time. */
+  /** Pauses a publisher until the tenant is within its quotas. Publishers are resumed one at a time, in order. */
   hold(who: Held): void {
     this.#held.add(who)
   }
 
-  /** It is gone. */
+  /** Removes a paused publisher that has disconnected. */
   release(who: Held): void {
     this.#held.delete(who)
   }
 
-  /** Adds what is held for one client; what a round of all clients gave counts when the next one begins. */
+  /**
+   * Adds one client's memory to the current scan of all clients. The sum takes effect when the next scan (`round`)
+   * begins.
+   */
   addMemory(bytes: number, round: number): void {
     if (round !== this.#memoryRound) {
       this.totals.sessionMemoryBytes.setOwn(this.#memoryBytes)
@@ -103,8 +112,11 @@ export class TenantUse {
     }
     const { limit: messagesMax } = this.rates.inboundMessagesPerSecond
     const bytesMax = this.rates.inboundBytesPerSecond.limit
-    this.runMax = Math.max(1, Math.floor(Math.min(messagesMax / RUNS, bytesMax / RUNS / PACKET_BYTES)))
-    // Those who wait for a rate whose limit has gone are still to be answered.
+    this.runMax = Math.max(
+      1,
+      Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
+    )
+    // Keep rates whose limit was removed while requests are still waiting, so that those get a response.
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )
@@ -112,7 +124,7 @@ export class TenantUse {
     this.limitedRates = RATES.filter((name) => this.rates[name].limit < Number.POSITIVE_INFINITY)
   }
 
-  /** Somebody goes on as soon as there is room. */
+  /** True if any publisher or request is waiting for quota. */
   get waits(): boolean {
     return this.#held.size > 0 || this.#limited.some(({ waiting }) => waiting > 0)
   }
@@ -124,10 +136,10 @@ export class TenantUse {
   fill(elapsedMs: number, nowMs: number): void {
     const rates = this.#limited
     for (let i = 0; i < rates.length; i++) rates[i]!.fill(elapsedMs, nowMs)
-    if (this.slowed) this.#release()
+    if (this.slowed) this.#resumePublishers()
   }
 
-  /** Asks the throttle plugin again. */
+  /** Polls the throttle plugin. */
   check(nowMs: number): void {
     for (const name of RATES) {
       const rate = this.rates[name]
@@ -136,12 +148,12 @@ export class TenantUse {
       rate.tick()
       rate.fill(0, nowMs)
     }
-    this.slowed ||= SLOWING.some((name) => this.rates[name].denied)
+    this.slowed ||= PUBLISH_RATES.some((name) => this.rates[name].denied)
   }
 
-  /** Whoever is let go on uses something at once, and may stop the next one by it. */
-  #release(): void {
-    this.slowed = SLOWING.some((name) => this.rates[name].room < 0 || this.rates[name].denied)
+  /** Resumes paused publishers in order. Each uses quota immediately, which may keep the next one paused. */
+  #resumePublishers(): void {
+    this.slowed = PUBLISH_RATES.some((name) => this.rates[name].room < 0 || this.rates[name].denied)
     for (const next of this.#held) {
       if (this.slowed) return
       this.#held.delete(next)
@@ -150,22 +162,22 @@ export class TenantUse {
   }
 }
 
-/** Finds what a tenant uses here. */
+/** Looks up a tenant's usage on this node. */
 export interface QuotaBook {
   of(tenant: TenantId): TenantUse
 }
 
-const nobody = new TenantUse(
+const sharedUsage = new TenantUse(
   '' as TenantId,
   () => {},
   () => () => true,
 )
 
-/** Where nobody has a limit, nobody is told apart. */
-export const NO_QUOTAS: QuotaBook = { of: () => nobody }
+/** An index without limits, in which all tenants share one usage object. */
+export const NO_QUOTAS: QuotaBook = { of: () => sharedUsage }
 
-/** Publishers are slowed by these. */
-const SLOWING = [
+/** The rates that pause publishers when they are exceeded. */
+const PUBLISH_RATES = [
   'inboundBytesPerSecond',
   'inboundMessagesPerSecond',
   'persistentFanoutBytesPerSecond',

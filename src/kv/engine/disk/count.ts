@@ -1,10 +1,10 @@
 import type { Cursor } from '../engine.ts'
 
-/** A family of fewer entries and bytes is counted exactly. */
+/** The size of a family with fewer entries and bytes than this is counted exactly. */
 const COUNTED_ROWS = 64
 const COUNTED_BYTES = 64 * 1024
 
-/** Bytes of the first entries of a family, and whether these are all. Closes the cursor. */
+/** Sums the bytes of a family's first entries. `all` is true if that was the whole family. Closes the cursor. */
 export function countFirst(cursor: Cursor): { bytes: number; all: boolean } {
   let bytes = 0
   let all = false

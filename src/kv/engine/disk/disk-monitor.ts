@@ -2,33 +2,33 @@ import { statfs } from 'node:fs/promises'
 import type { Clock } from '../../../base/clock.ts'
 import { diskSpace } from './disk-space.js'
 
-const LOOK_MS = 1_000
+const POLL_MS = 1_000
 
-/** Looks once a second at the disk: its free space, and what the engine wants to see besides. */
+/** Polls the disk's free space once per second, together with statistics that the engine supplies. */
 export class DiskWatch<Seen> {
   readonly #path: string
   readonly #clock: Clock
-  readonly #see: () => Promise<Seen> | Seen
+  readonly #readStats: () => Promise<Seen> | Seen
   #stopTimer: (() => void) | null = null
   #stopped = false
-  /** What this user may still write. */
+  /** The free space available to this user. */
   freeBytes = Number.POSITIVE_INFINITY
   diskBytes = 0
   seen: Seen
 
-  /** @param first until the first look */
-  constructor(path: string, clock: Clock, see: () => Promise<Seen> | Seen, first: Seen) {
+  /** @param first the value of `seen` until the first poll */
+  constructor(path: string, clock: Clock, readStats: () => Promise<Seen> | Seen, first: Seen) {
     this.#path = path
     this.#clock = clock
-    this.#see = see
+    this.#readStats = readStats
     this.seen = first
   }
 
-  /** Looks once, then again and again until {@link stop}. */
+  /** Polls once, and then periodically until {@link stop}. */
   async start(): Promise<void> {
-    await this.#look()
+    await this.#poll()
     if (this.#stopped) return
-    this.#stopTimer = this.#clock.after(LOOK_MS, () => void this.start())
+    this.#stopTimer = this.#clock.after(POLL_MS, () => void this.start())
   }
 
   stop(): void {
@@ -36,13 +36,13 @@ export class DiskWatch<Seen> {
     this.#stopTimer?.()
   }
 
-  /** A look that fails leaves what was seen before: it must not stop what the database itself still does. */
-  async #look(): Promise<void> {
+  /** A failed poll keeps the previous values, because it must not stop a database that still works. */
+  async #poll(): Promise<void> {
     try {
       const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
       this.freeBytes = freeBytes
       this.diskBytes = totalBytes
-      if (!this.#stopped) this.seen = await this.#see()
+      if (!this.#stopped) this.seen = await this.#readStats()
     } catch {
       return
     }

@@ -4,22 +4,23 @@ import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/io/sync-directory.js'
 
-/** Number u64 LE, mark u32, CRC-32 of what is before u32. */
+/** A slot is: batch number u64 LE | magic u32 | CRC-32 of the preceding bytes u32. */
 const SLOT_BYTES = 16
-/** A slot has a sector for itself, so that a torn write hurts one only. */
+/** Each slot has its own sector, so that a torn write damages only one. */
 const SLOT_DISTANCE = 512
 const MARK = 0x464d5131
 
 /**
- * The number of a batch that is durable for certain, beside the database: a database that opens with a lower one has
- * lost writes, which RocksDB does not tell when it cuts a damaged log.
+ * The durable marker: a file next to the database with the sequence number of a batch that is known to be durable. A
+ * database that opens with a lower number has lost writes. RocksDB does not report that when it truncates a damaged
+ * write-ahead log.
  *
- * Two slots, of which the one that was synced last is left alone: the valid one with the higher number counts.
+ * The file has two slots, and the one synced last is never overwritten. The valid slot with the higher number counts.
  */
-export class SideFile {
+export class DurableMarker {
   #file
   #turn = 0
-  /** The number in the file; null where no slot is valid. */
+  /** The stored batch number, or null if neither slot is valid. */
   number = /** @type {number | null} */ (null)
 
   /** @param {string} path */
@@ -36,7 +37,7 @@ export class SideFile {
   }
 
   /**
-   * Blocks until the number is on disk.
+   * Writes the number and blocks until it is on disk.
    * @param {number} number
    */
   write(number) {
@@ -46,7 +47,7 @@ export class SideFile {
   }
 
   /**
-   * Waits for no disk: the number outlives the process, though not the machine.
+   * Writes the number without syncing. It survives a process crash, but not a power loss.
    * @param {number} number
    */
   note(number) {

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../../base/errors.ts'
 
-/** What opening rejects with. */
+/** Returns the error for a database that cannot be opened. */
 export function openFailed(path: string, cause: Error): BrokerError {
   const { code, message } = cause as Error & { code?: string }
   const reason = code === 'LEVEL_LOCKED' ? 'another process has it open' : message
@@ -9,14 +9,14 @@ export function openFailed(path: string, cause: Error): BrokerError {
 
 const readFailures = new WeakSet<object>()
 
-/** What a read that the disk refused throws: damaged data is known by its checksums and never served. */
+/** Returns the error for a failed read. Corrupt data is detected by its checksum and is never returned. */
 export function readFailed(cause: unknown): BrokerError {
   const error = new BrokerError('STORAGE_FAILED', `Cannot read the database: ${(cause as Error).message}`, { cause })
   readFailures.add(error)
   return error
 }
 
-/** True for what {@link readFailed} gave, and for nothing else that may be wrong with stored data. */
+/** True only for errors from {@link readFailed}, and not for other problems with stored data. */
 export function isReadFailure(error: unknown): error is BrokerError {
   return error instanceof BrokerError && readFailures.has(error)
 }

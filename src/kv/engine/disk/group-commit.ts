@@ -9,37 +9,37 @@ import type { Landed, Writer } from './writer.ts'
 export interface GroupCommitOptions {
   writer: Writer
   clock: Clock
-  /** Number of the last batch in the database. */
+  /** The sequence number of the last batch in the database. */
   number: number
   /** A write that takes longer is reported by {@link GroupCommit.health}. Default 10,000 ms. */
   hangMs?: number | undefined
-  /** Where values of many keys are stored once: see `value-dedup.ts`. */
+  /** Enables value deduplication: see `value-dedup.ts`. */
   share?: Share
-  /** These batches are about to land. */
+  /** Called before a group's batches are written. */
   begin?: (batches: readonly Batch[]) => void
-  /** They have landed: from now on reads see them. */
+  /** Called once a group is written and visible to reads. */
   landed?: (group: Group) => void
-  /** The disk failed: what is on it is unknown, so the process must end. Called once. */
+  /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: ((error: Error) => void) | undefined
 }
 
-/** Bytes of one group; what comes beyond begins the next one. */
+/** Once a group reaches this size, further batches start a new one. */
 const GROUP_BYTES_MAX = 16 * 1024 * 1024
 
 /**
- * Group commit: while a group of batches is on its way to the disk the next one gathers, so that a slow disk makes larger
- * groups: one atomic write and one fdatasync for each. A batch is readable only when it is as durable as it asked for.
- * Callers bound what they have under way; this takes it all.
+ * Group commit: while one group of batches is being written, the next one accumulates. Each group takes one atomic
+ * write and one fdatasync, so a slower disk produces larger groups. A batch becomes readable only once it is as durable
+ * as it requested. The queue is unbounded, so callers must limit their pending writes.
  */
 export class GroupCommit {
   readonly #options: GroupCommitOptions
   readonly #pool = new GroupPool()
-  /** Gathering, the last one; those before it are full. */
+  /** Groups waiting to be written. The last one is still being filled. */
   #queue: Group[] = []
-  #underWay: Group | null = null
+  #inFlight: Group | null = null
   #sentMs = 0
   #scheduled = false
-  /** Waits for a moment without a group under way. */
+  /** Callbacks that run as soon as no group is in flight. */
   #calls: (() => void)[] = []
   #number: number
   #durable: number
@@ -55,12 +55,12 @@ export class GroupCommit {
     this.#durable = options.number
   }
 
-  /** Number of the last durable batch. */
+  /** The sequence number of the last durable batch. */
   get durable(): number {
     return this.#durable
   }
 
-  /** Number of the last batch that reads see. */
+  /** The sequence number of the last readable batch. */
   get landed(): number {
     return this.#number
   }
@@ -70,21 +70,21 @@ export class GroupCommit {
     return this.#failure !== null
   }
 
-  /** Since the start. */
+  /** The numbers of batches and syncs since startup. */
   get counts(): { batches: number; syncs: number } {
     return { batches: this.#batches, syncs: this.#syncs }
   }
 
-  /** How long the oldest write has been under way. */
+  /** How long the current group has been in flight. */
   get oldestWriteMs(): number {
-    return this.#underWay === null ? 0 : this.#options.clock.monotonic() - this.#sentMs
+    return this.#inFlight === null ? 0 : this.#options.clock.monotonic() - this.#sentMs
   }
 
   write(batch: Batch): Promise<void> {
     return this.#add((group) => group.add(batch, this.#options.share))
   }
 
-  /** Deletes keys of the engine's own, durable with the next synced batch. */
+  /** Deletes some of the engine's internal keys. The deletion becomes durable with the next synced batch. */
   removeOwn(keys: readonly Uint8Array[]): Promise<void> {
     return this.#add((group) => group.addOwnDeletes(keys))
   }
@@ -104,7 +104,7 @@ export class GroupCommit {
     })
   }
 
-  /** Runs `work` when no batch is under way: all that it reads belongs to the state of batch {@link landed}. */
+  /** Runs `work` while no batch is in flight, so that all its reads see the state of batch {@link landed}. */
   between<Result>(work: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
       const call = () => {
@@ -114,12 +114,12 @@ export class GroupCommit {
           reject(error)
         }
       }
-      if (this.#underWay === null) call()
+      if (this.#inFlight === null) call()
       else this.#calls.push(call)
     })
   }
 
-  /** What keeps writes from being done. */
+  /** Returns the problems that currently block writes. */
   health(): HealthReason[] {
     if (this.#failure !== null) return [{ part: 'disk', message: this.#failure.message }]
     const { hangMs = 10_000 } = this.#options
@@ -128,50 +128,50 @@ export class GroupCommit {
     return [{ part: 'disk', message: `A write has been waiting for the disk for ${Math.round(waitMs / 1_000)} s` }]
   }
 
-  /** Takes no more batches; resolves when none is under way. */
+  /** Stops accepting batches, and resolves when all pending ones are written. */
   async close(): Promise<void> {
     this.#closing = true
-    if (this.#underWay !== null || this.#queue.length > 0) await new Promise<void>((resolve) => (this.#idle = resolve))
+    if (this.#inFlight !== null || this.#queue.length > 0) await new Promise<void>((resolve) => (this.#idle = resolve))
   }
 
-  /** The disk or the writer failed: nothing that is under way or comes is done. */
+  /** Rejects all pending and future writes, because the disk or the writer failed. */
   fail(cause: Error): void {
     if (this.#failure !== null) return
     this.#failure = new BrokerError('STORAGE_FAILED', `Cannot write to the database: ${cause.message}`, { cause })
-    const failed = [...(this.#underWay === null ? [] : [this.#underWay]), ...this.#queue.splice(0)]
-    this.#underWay = null
+    const failed = [...(this.#inFlight === null ? [] : [this.#inFlight]), ...this.#queue.splice(0)]
+    this.#inFlight = null
     for (const call of this.#calls.splice(0)) call()
     for (const { waiters } of failed) for (const { reject } of waiters) reject(this.#failure)
     this.#idle?.()
     this.#options.fatal?.(this.#failure)
   }
 
-  /** What one turn of the event loop writes, and all that follows at once from what has landed, becomes one group. */
+  /** Defers the write to `process.nextTick`, so that all batches submitted in the current tick form one group. */
   #schedule(): void {
-    if (this.#scheduled || this.#underWay !== null) return
+    if (this.#scheduled || this.#inFlight !== null) return
     this.#scheduled = true
     process.nextTick(() => this.#send())
   }
 
   #send(): void {
     this.#scheduled = false
-    if (this.#underWay !== null) return
+    if (this.#inFlight !== null) return
     const group = this.#queue.shift()
     if (group === undefined) {
       this.#idle?.()
       return
     }
-    this.#underWay = group
+    this.#inFlight = group
     this.#sentMs = this.#options.clock.monotonic()
     this.#options.begin?.(group.batches)
     this.#options.writer.land(group, this.#number + 1).then(
-      (landed) => this.#landed(group, landed),
+      (landed) => this.#onWritten(group, landed),
       (error: Error) => this.fail(error),
     )
   }
 
-  #landed(group: Group, { durable, syncs }: Landed): void {
-    this.#underWay = null
+  #onWritten(group: Group, { durable, syncs }: Landed): void {
+    this.#inFlight = null
     this.#number += group.batches.length
     this.#batches += group.batches.length
     this.#durable = durable

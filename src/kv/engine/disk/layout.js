@@ -1,17 +1,16 @@
 // @ts-check
 /**
- * Bytes that an engine and its storage worker share.
+ * The binary format in which an engine sends writes to its storage worker.
  *
- * Plain JavaScript, as all that the worker loads: a worker thread starts without the loader of the tests, and Node 20
- * cannot read TypeScript by itself.
+ * Like everything that the worker loads, this is plain JavaScript: a worker thread starts without the test runner's
+ * loader, and Node 20 cannot run TypeScript itself.
  *
- * A group is what goes to the worker at once: batches one after the other, numbers in little endian.
+ * A group is a sequence of batches. Numbers are little endian.
  *
- *   batch:  bytes of this batch u32, header included | deleteRanges among its writes u32 | writes
- *   write:  type u8 | place of the family in FAMILIES u8 | bytes of the key u32 | bytes of the value u32 | key | value
- *           (OWN_PLACE: the engine's own keys)
+ *   batch:  length u32, including the header | number of deleteRanges u32 | writes
+ *   write:  type u8 | index of the family in FAMILIES u8 | key length u32 | value length u32 | key | value
  *
- * The value of a deleteRange is its end.
+ * The family index OWN_PLACE selects the engine's internal keys. For a deleteRange, the value is the end key.
  */
 
 export const BATCH_HEADER_BYTES = 8
@@ -20,12 +19,12 @@ export const PUT = 0
 export const DELETE = 1
 export const DELETE_RANGE = 2
 
-/** In the place of a family: the engine's own keys. */
+/** The family index of the engine's internal keys. */
 export const OWN_PLACE = 255
-/** Version of what the engine itself writes, u32 BE; a newer one is refused. 2 has shared values. */
+/** The version of the engine's on-disk format (u32 BE). A newer one is refused. Version 2 added deduplicated values. */
 export const FORMAT = 2
 export const FORMAT_KEY = Buffer.from('format')
-/** Number of the last batch in the database, u64 BE: part of every write. */
+/** The key of the last batch's sequence number (u64 BE), which every write updates. */
 export const NUMBER_KEY = Buffer.from('number')
 
 /** @typedef {{ type: number, family: number, key: Uint8Array, value: Uint8Array }} Write */
@@ -41,8 +40,8 @@ export function encodeNumber(number) {
 }
 
 /**
- * @param {Uint8Array | undefined} bytes as {@link encodeNumber} made them
- * @returns {number} 0 where there are none
+ * @param {Uint8Array | undefined} bytes the output of {@link encodeNumber}
+ * @returns {number} 0 if `bytes` is undefined
  */
 export function decodeNumber(bytes) {
   if (bytes === undefined) return 0
@@ -71,9 +70,9 @@ export function* writesOf(bytes, from, to) {
 
 /**
  * @param {Uint8Array} bytes
- * @param {DataView} view of the same bytes
+ * @param {DataView} view a view of the same bytes
  * @param {number} at
- * @returns {Write} views, no copies
+ * @returns {Write} its key and value are views, not copies
  */
 export function readWrite({ buffer, byteOffset }, view, at) {
   const keyAt = at + WRITE_HEADER_BYTES

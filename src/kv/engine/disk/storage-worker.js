@@ -1,31 +1,32 @@
 // @ts-check
 
-import { SideFile } from './durable-marker.js'
+import { DurableMarker } from './durable-marker.js'
 import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
 
 /**
- * The storage worker: the thread that lands groups of batches, since a write blocks until the disk has it.
+ * The storage worker: the thread that writes groups of batches, because a synced write blocks until it is on disk.
  *
- * One message from the engine is one group, one message back says that it is landed. A failed write is the last one: what
- * is on disk after a failed fsync is unknown, and asking again would be told a lie.
+ * Each message from the engine is one group, and each reply confirms one. After a failed write it accepts no more,
+ * because the disk's content is unknown after a failed fsync, and a retry could falsely report success.
  */
 
 /** @typedef {{ sidePath: string, acceptLoss: boolean, mailbox: Uint8Array }} Setup */
 /**
- * What writes groups into a database; all of it blocks, and throws when the disk fails.
- * @typedef {object} Lander
- * @property {number} syncs synced writes so far
+ * Writes groups to a database. All methods block, and throw if the disk fails.
+ * @typedef {object} BatchWriter
+ * @property {number} syncs the number of synced writes so far
  * @property {boolean} [leavesDriveCache] its syncs reach the drive, but do not flush the drive's volatile cache
- * @property {(key: Uint8Array) => Uint8Array | undefined} getOwn one of the engine's own keys
- * @property {(key: Uint8Array, value: Uint8Array) => void} putOwn durable
- * @property {() => void} resume ends what a crash has left half done
- * @property {(group: Uint8Array, first: number, sync: boolean) => void} land `first` is the number of its first batch
- * @property {() => void} sync makes durable what has landed
+ * @property {(key: Uint8Array) => Uint8Array | undefined} getOwn reads one of the engine's internal keys
+ * @property {(key: Uint8Array, value: Uint8Array) => void} putOwn durably writes an internal key
+ * @property {() => void} resume completes a write that a crash interrupted
+ * @property {(group: Uint8Array, first: number, sync: boolean) => void} writeGroup `first` numbers its first batch
+ * @property {() => void} sync makes all earlier writes durable
  * @property {() => void} close
  */
 /**
- * Its bytes are in the mailbox, unless they are enclosed.
- * @typedef {{ type: 'group', enclosed: Uint8Array | null, bytes: number, first: number, count: number, sync: boolean }} Group
+ * The group's bytes are in the shared `mailbox` buffer or, if they do not fit, in `enclosed`.
+ * @typedef {{ type: 'group', enclosed: Uint8Array | null, bytes: number, first: number, count: number, sync: boolean }}
+ * Group
  */
 /** @typedef {Group | { type: 'close' }} Request */
 /**
@@ -34,72 +35,72 @@ import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
  *   | { type: 'failed', message: string } | { type: 'closed' }} Reply
  */
 
-/** Least time between two syncs of the side file. */
-const SIDE_FILE_MS = 100
+/** The minimum interval between two syncs of the durable marker. */
+const MARKER_SYNC_MS = 100
 
 export class StorageWorker {
   #port
-  #lander
+  #writer
   #mailbox
-  #side = /** @type {SideFile | null} */ (null)
-  #landed = 0
+  #marker = /** @type {DurableMarker | null} */ (null)
+  #written = 0
   #durable = 0
-  #sideMs = 0
-  #sideTimer = /** @type {NodeJS.Timeout | null} */ (null)
+  #markerSyncedMs = 0
+  #markerTimer = /** @type {NodeJS.Timeout | null} */ (null)
   #failed = false
 
   /**
    * @param {import('node:worker_threads').MessagePort} port
-   * @param {Lander} lander
+   * @param {BatchWriter} writer
    * @param {Setup} setup
    */
-  constructor(port, lander, setup) {
+  constructor(port, writer, setup) {
     this.#port = port
-    this.#lander = lander
+    this.#writer = writer
     this.#mailbox = setup.mailbox
     this.#open(setup)
-    port.on('message', (request) => this.#take(request))
+    port.on('message', (request) => this.#handle(request))
   }
 
   /** @param {Setup} setup */
   #open({ sidePath, acceptLoss }) {
-    const format = this.#lander.getOwn(FORMAT_KEY)
-    const number = decodeNumber(this.#lander.getOwn(NUMBER_KEY))
+    const format = this.#writer.getOwn(FORMAT_KEY)
+    const number = decodeNumber(this.#writer.getOwn(NUMBER_KEY))
     if (format !== undefined && Buffer.from(format).readUInt32BE() > FORMAT) {
       throw new Error(
-        `its format ${Buffer.from(format).readUInt32BE()} is newer than ${FORMAT}, which this version reads`,
+        `its format ${Buffer.from(format).readUInt32BE()} is newer than ${FORMAT}, the latest that this release supports`,
       )
     }
-    const side = new SideFile(sidePath)
-    const known = side.number
+    const marker = new DurableMarker(sidePath)
+    const known = marker.number
     if (!acceptLoss && known === null && number > 0) {
       throw new Error(
-        `"${sidePath}" is missing or damaged, so nobody knows whether batches after ${number} are lost; --accept-loss starts all the same`,
+        `"${sidePath}" is missing or damaged, so batches after ${number} may be lost; use --accept-loss to start anyway`,
       )
     }
     const lost = Math.max(0, (known ?? 0) - number)
     if (!acceptLoss && lost > 0) {
-      const found = number === 0 ? 'holds none' : `ends at batch ${number}`
+      const found = number === 0 ? 'is empty' : `ends at batch ${number}`
       throw new Error(
-        `batch ${known} was durable, but the database ${found}: its log is damaged, acknowledged writes are lost; --accept-loss starts without them`,
+        `batch ${known} was durable, but the database ${found}: its log is damaged and acknowledged writes are lost; use --accept-loss to start without them`,
       )
     }
     if (format === undefined || Buffer.from(format).readUInt32BE() < FORMAT) {
       const bytes = Buffer.alloc(4)
       bytes.writeUInt32BE(FORMAT)
-      this.#lander.putOwn(FORMAT_KEY, bytes)
+      this.#writer.putOwn(FORMAT_KEY, bytes)
     }
-    this.#lander.resume()
-    this.#landed = number
+    this.#writer.resume()
+    this.#written = number
     this.#durable = number
-    if (known !== number) side.write(number)
-    this.#side = side
+    if (known !== number) marker.write(number)
+    this.#marker = marker
     this.#post({ type: 'opened', number, lost })
   }
 
   /** @param {Request} request */
-  #take(request) {
-    this.#try(() => (request.type === 'group' ? this.#land(request) : this.#close()))
+  #handle(request) {
+    this.#try(() => (request.type === 'group' ? this.#writeGroup(request) : this.#close()))
   }
 
   /** @param {() => void} work */
@@ -109,48 +110,48 @@ export class StorageWorker {
       work()
     } catch (error) {
       this.#failed = true
-      if (this.#sideTimer !== null) clearTimeout(this.#sideTimer)
+      if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
       this.#post({ type: 'failed', message: /** @type {Error} */ (error).message })
     }
   }
 
   /** @param {Group} group */
-  #land({ enclosed, bytes, first, count, sync }) {
-    this.#lander.land(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
-    this.#landed = first + count - 1
+  #writeGroup({ enclosed, bytes, first, count, sync }) {
+    this.#writer.writeGroup(enclosed ?? this.#mailbox.subarray(0, bytes), first, sync)
+    this.#written = first + count - 1
     if (sync) {
       this.#markDurable()
-      this.#side?.note(this.#durable)
+      this.#marker?.note(this.#durable)
     }
-    this.#post({ type: 'landed', durable: this.#durable, syncs: this.#lander.syncs })
-    if (sync) this.#noteDurable()
+    this.#post({ type: 'landed', durable: this.#durable, syncs: this.#writer.syncs })
+    if (sync) this.#scheduleMarkerSync()
   }
 
   /** Call after the database has synced all that is written. */
   #markDurable() {
-    if (this.#lander.leavesDriveCache) this.#side?.flushDriveCache()
-    this.#durable = this.#landed
+    if (this.#writer.leavesDriveCache) this.#marker?.flushDriveCache()
+    this.#durable = this.#written
   }
 
-  #noteDurable() {
-    const waitMs = this.#sideMs + SIDE_FILE_MS - performance.now()
-    if (waitMs <= 0) this.#writeSide()
-    else this.#sideTimer ??= setTimeout(() => this.#try(() => this.#writeSide()), waitMs)
+  #scheduleMarkerSync() {
+    const waitMs = this.#markerSyncedMs + MARKER_SYNC_MS - performance.now()
+    if (waitMs <= 0) this.#syncMarker()
+    else this.#markerTimer ??= setTimeout(() => this.#try(() => this.#syncMarker()), waitMs)
   }
 
-  #writeSide() {
-    if (this.#sideTimer !== null) clearTimeout(this.#sideTimer)
-    this.#sideTimer = null
-    this.#sideMs = performance.now()
-    this.#side?.write(this.#durable)
+  #syncMarker() {
+    if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
+    this.#markerTimer = null
+    this.#markerSyncedMs = performance.now()
+    this.#marker?.write(this.#durable)
   }
 
   #close() {
-    if (this.#landed > this.#durable) this.#lander.sync()
+    if (this.#written > this.#durable) this.#writer.sync()
     this.#markDurable()
-    this.#writeSide()
-    this.#side?.close()
-    this.#lander.close()
+    this.#syncMarker()
+    this.#marker?.close()
+    this.#writer.close()
     this.#post({ type: 'closed' })
     this.#port.close()
   }

@@ -1,36 +1,38 @@
 import type { Write } from '../engine.ts'
 
 /**
- * Values that many keys of a batch share are stored once: the keys hold references.
+ * Value deduplication: a value that many keys of one batch share is stored once, and the keys store references to it.
  *
- * A publish to ten thousand queues is ten thousand equal values. Written out, 1 KB each, they were 5 KB a queue of log,
- * tables and compaction; as references they are a tenth (bench: `offline-fan-out`).
+ * A publish to ten thousand queues writes ten thousand equal values. With 1 KB payloads, that cost 5 KB per queue in
+ * log, SST and compaction writes. References cost a tenth of that (benchmark: `offline-fan-out`).
  *
- *     own family:  "shared" id u64 BE | bytes u32 BE | place of the family u8 -> the value
- *     families:    key -> MARK 8 bytes | id u64 BE | bytes u32 BE | place u8
+ *     internal family:  "shared" id u64 BE | length u32 BE | family index u8 -> the value
+ *     other families:   key -> MARK 8 bytes | id u64 BE | length u32 BE | family index u8
  *
- * Value and references land in one atomic write. A reference is never copied to another key: who puts a value that it
- * has read, puts bytes. So a value without references stays so, and may be swept up at any time: see `kv/engine/rocksdb/value-gc.ts`.
+ * A value and its references are written atomically. Readers never see references, so none is ever copied to another
+ * key. An unreferenced value therefore stays unreferenced and can be deleted at any time: see `rocksdb/value-gc.ts`.
  */
 export const SHARED_PREFIX: Uint8Array = Buffer.from('shared')
 const MARK = Buffer.from([0xf1, 0x0c, 0x6b, 0x5a, 0xe2, 0x94, 0x01, 0xdd])
 const NUMBER_BYTES = 13
 const REFERENCE_BYTES = MARK.length + NUMBER_BYTES
-/** Fewer keys or shorter values are not worth a lookup at every read. */
+/** With fewer keys or shorter values, the saving is not worth an extra lookup on every read. */
 const KEYS_MIN = 8
 const VALUE_BYTES_MIN = 256
 
-/** Gives the id of a value that keys of a family will share. */
+/** Allocates the id of a value that keys of one family will share. */
 export type Share = (place: number, bytes: number) => number
 
-/** True for what stands in the place of a value. A user's value that looks like it is stored as a shared one. */
+/**
+ * True if a stored value is a reference. A user value that looks like one is escaped by storing it as a shared value.
+ */
 export function isReference(value: Uint8Array): boolean {
   if (value.length !== REFERENCE_BYTES || value[0] !== MARK[0]) return false
   for (let i = 1; i < MARK.length; i++) if (value[i] !== MARK[i]) return false
   return true
 }
 
-/** Key of the value that a reference stands for. */
+/** Returns the internal key of the value that a reference points to. */
 export function sharedKeyOf(reference: Uint8Array): Uint8Array {
   const key = Buffer.allocUnsafe(SHARED_PREFIX.length + NUMBER_BYTES)
   key.set(SHARED_PREFIX)
@@ -64,7 +66,7 @@ export function referenceTo(id: number, bytes: number, place: number): Uint8Arra
   return reference
 }
 
-/** The values of a batch that are to be shared; null where there are none, which is nearly always. */
+/** Returns the values of a batch that should be deduplicated. Almost always there are none, and it returns null. */
 export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array> | null {
   let found: Set<Uint8Array> | null = null
   let counts: Map<Uint8Array, number> | null = null
@@ -83,7 +85,7 @@ export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array>
   return found
 }
 
-/** The first own key behind all shared values. */
+/** Returns the exclusive upper bound of the keys of all shared values. */
 export function prefixEnd(): Uint8Array {
   const end = Buffer.from(SHARED_PREFIX)
   end[end.length - 1]!++

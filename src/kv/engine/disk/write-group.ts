@@ -3,26 +3,26 @@ import { type Batch, FAMILIES, type Family, type Write } from '../engine.ts'
 import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, OWN_PLACE, PUT, WRITE_HEADER_BYTES } from './layout.js'
 import { findShared, referenceTo, type Share, sharedKeyOf } from './value-dedup.ts'
 
-// Hot: every byte that is stored passes here once, about 0.2 us a write (bench/micro/rocksdb.ts).
+// Hot path: every stored byte is copied here once, at about 0.2 us per write (bench/micro/rocksdb.ts).
 
-const PLACES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
+const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
 const TYPES: Record<Write['type'], number> = { put: PUT, delete: DELETE, deleteRange: DELETE_RANGE }
 const START_BYTES = 64 * 1024
-/** A longer buffer is not kept for the next group. */
+/** A larger buffer is not reused for the next group. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const KEPT_MAX = 2
-/** Shorter keys and values are copied by a loop, which is faster. */
+/** Keys and values up to this length are copied with a loop, which is faster than `set()`. */
 const LOOP_BYTES_MAX = 24
 
-/** Batches in one piece of memory, which the storage worker gets whole. Bytes as drawn in `layout.js`. */
+/** A group of batches, serialized into one buffer for the storage worker. See `layout.js` for the format. */
 export class Group {
   bytes: Uint8Array
   used = 0
   readonly batches: Batch[] = []
-  /** Bytes of keys and values, by place in FAMILIES. */
+  /** The bytes of keys and values, by index in FAMILIES. */
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
-  /** Of the last shared value in it; 0 = none. */
+  /** The id of the last deduplicated value in this group, or 0. */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []
   #view: DataView
@@ -32,7 +32,7 @@ export class Group {
     this.#view = new DataView(buffer)
   }
 
-  /** @param share where values of many keys are stored once: see `value-dedup.ts` */
+  /** @param share enables value deduplication: see `value-dedup.ts` */
   add(batch: Batch, share: Share | null = null): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)
@@ -41,7 +41,7 @@ export class Group {
     const shared = share === null ? null : findShared(batch.writes)
     const references = shared === null ? null : new Map<Uint8Array, Uint8Array>()
     for (const { family, write } of batch.writes) {
-      const place = PLACES[family]
+      const place = FAMILY_INDEXES[family]
       const { type, key, value } = partsOf(write)
       if (type === DELETE_RANGE) ranges++
       if (references !== null && type === PUT && shared!.has(value)) {
@@ -61,7 +61,7 @@ export class Group {
     if (batch.sync) this.sync = true
   }
 
-  /** Deletes of the engine's own keys, as a batch. */
+  /** Adds a batch that deletes some of the engine's internal keys. */
   addOwnDeletes(keys: readonly Uint8Array[]): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)
@@ -89,7 +89,7 @@ export class Group {
   #reserve(more: number): void {
     const needed = this.used + more
     if (needed <= this.bytes.length) return
-    assert(needed < 2 ** 31, 'A batch is smaller than 2 GiB')
+    assert(needed < 2 ** 31, 'A batch must be smaller than 2 GiB')
     const bytes = new Uint8Array(Math.max(needed, this.bytes.length * 2))
     bytes.set(this.bytes.subarray(0, this.used))
     this.bytes = bytes
@@ -97,7 +97,7 @@ export class Group {
   }
 }
 
-/** The memory of groups that have landed serves again. */
+/** Reuses the buffers of groups that have been written. */
 export class GroupPool {
   #buffers: ArrayBuffer[] = []
 

@@ -3,37 +3,40 @@ import { Worker } from 'node:worker_threads'
 import { FAMILIES } from '../engine.ts'
 import type { Group } from './write-group.ts'
 
-/** What the engine asks of the storage worker: one group at a time. */
+/** The engine's interface to the storage worker. Only one group may be in flight. */
 export interface Writer {
-  /** Copies the group's bytes. Resolves once it is landed, and durable where it asks for that; rejects if the disk fails. */
+  /**
+   * Copies and writes a group. Resolves once it is readable and, if it requests a sync, durable. Rejects if the disk
+   * fails.
+   */
   land(group: Group, first: number): Promise<Landed>
   close(): Promise<void>
 }
 
 export interface Landed {
-  /** Number of the last durable batch. */
+  /** The sequence number of the last durable batch. */
   durable: number
-  /** Synced writes so far. */
+  /** The number of synced writes so far. */
   syncs: number
 }
 
 export interface WriterSetup {
-  /** The engine's own `worker.js`. */
+  /** The URL of the engine's `worker.js`. */
   worker: URL
   sidePath: string
   acceptLoss: boolean
-  /** What the engine's worker wants besides. */
+  /** Engine-specific data for the worker. */
   data: object
 }
 
-/** Called once when the disk or the worker fails, also when nothing waits for it. */
+/** Called once when the disk or the worker fails, even if no write is pending. */
 export type OnFailure = (error: Error) => void
 
-/** What the worker found when it opened. */
+/** The state of the database when the worker opened it. */
 export interface Opened {
-  /** Number of the last batch in the database. */
+  /** The sequence number of the last batch in the database. */
   number: number
-  /** How many durable batches after it are lost; above 0 only with `acceptLoss`. */
+  /** The number of later batches that were durable but are lost. It is above 0 only with `acceptLoss`. */
   lost: number
 }
 
@@ -43,14 +46,14 @@ type Reply =
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
-/** Longer groups are copied into their message. */
+/** The size of the shared buffer. A larger group is copied into its message instead. */
 const MAILBOX_BYTES = 4 * 1024 * 1024
 
 /**
- * The thread that writes.
+ * Starts the storage worker thread and sends it groups to write.
  *
- * Groups reach it through shared memory. No buffer is ever transferred: from the first one that is detached, V8 checks for that at
- * every access to any typed array of the thread, and loops over bytes take up to half as long again.
+ * Groups are passed through shared memory. Buffers are never transferred, because once a thread has detached any
+ * buffer, V8 checks for that on every typed array access, which slows byte loops by up to 50 %.
  */
 export class WorkerWriter implements Writer {
   readonly #worker: Worker
@@ -67,12 +70,12 @@ export class WorkerWriter implements Writer {
       name: 'storage',
       workerData: { ...data, sidePath, acceptLoss, families: FAMILIES, mailbox: this.#mailbox },
     })
-    this.#worker.on('message', (reply: Reply) => this.#take(reply))
+    this.#worker.on('message', (reply: Reply) => this.#handleReply(reply))
     this.#worker.on('error', (error) => this.#fail(error))
-    this.#worker.on('exit', () => this.#fail(new Error('the storage worker ended')))
+    this.#worker.on('exit', () => this.#fail(new Error('the storage worker exited')))
   }
 
-  /** Starts the thread; rejects where the database may not be used, naming why. */
+  /** Starts the thread. Rejects with the reason if the database cannot be used. */
   static async open(setup: WriterSetup, onFailure: OnFailure): Promise<{ writer: WorkerWriter; opened: Opened }> {
     const writer = new WorkerWriter(setup, onFailure)
     const opened = await writer.#reply('opened')
@@ -107,11 +110,11 @@ export class WorkerWriter implements Writer {
       if (this.#failure === null) this.#waiting = { resolve, reject }
       else reject(this.#failure)
     })
-    if (reply.type !== type) throw new Error(`the storage worker answered "${reply.type}" to "${type}"`)
+    if (reply.type !== type) throw new Error(`the storage worker replied "${reply.type}" instead of "${type}"`)
     return reply as Reply & { type: Type }
   }
 
-  #take(reply: Reply): void {
+  #handleReply(reply: Reply): void {
     const waiting = this.#waiting
     this.#waiting = null
     if (reply.type === 'failed') this.#fail(new Error(reply.message), waiting)

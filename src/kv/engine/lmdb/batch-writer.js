@@ -15,17 +15,17 @@ import { NODE_KEY } from './layout.js'
 import { readPages } from './pages.js'
 import { LengthFile } from './size-marker.js'
 
-/** Keys that a deleteRange takes at once. */
-const DELETED_AT_ONCE = 1_000
+/** The number of keys that a deleteRange collects and deletes per step. */
+const DELETES_PER_STEP = 1_000
 const MIB = 1024 * 1024
 
 /** @typedef {ReturnType<typeof import('./environment.js').openEnvironment>} Environment */
 
 /**
- * Writes groups of batches into LMDB: one transaction for all batches of a group, durable when it is committed. Nothing
- * in it is ever done in part, a deleteRange of any size included, whose keys are deleted one by one.
+ * Writes groups of batches to LMDB. Each group is one transaction, which is durable on commit. That includes a
+ * deleteRange of any size, whose keys are deleted one by one.
  */
-export class Lander {
+export class LmdbBatchWriter {
   #environment
   #own
   #databases
@@ -46,7 +46,7 @@ export class Lander {
     this.#own = own
     this.#databases = databases
     this.#trees = trees
-    // 0 is the root.
+    // Node 0 is the root.
     this.#nextNode = Math.max(1, decodeNumber(this.getOwn(NODE_KEY)))
   }
 
@@ -63,10 +63,10 @@ export class Lander {
     this.#commit(() => this.#putOwn(key, value))
   }
 
-  /** A transaction leaves nothing half done. */
+  /** Nothing to recover, because transactions are atomic. */
   resume() {}
 
-  /** What has landed is durable. */
+  /** Nothing to sync, because every commit is durable. */
   sync() {}
 
   close() {
@@ -75,11 +75,11 @@ export class Lander {
   }
 
   /**
-   * Blocks until the group is landed and durable.
+   * Writes a group, and blocks until it is durable.
    * @param {Uint8Array} group
-   * @param {number} first number of its first batch
+   * @param {number} first the sequence number of its first batch
    */
-  land(group, first) {
+  writeGroup(group, first) {
     if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
     const view = viewOf(group)
     this.#commit(() => {
@@ -96,9 +96,9 @@ export class Lander {
   }
 
   /**
-   * LMDB 3.5.6 writes past the end of a text that it makes when a write is refused, after which the process may end
-   * anywhere: it is not let come to that. A small write may rewrite many pages.
-   * @param {number} bytes of the group
+   * Checks for free space before a write. When a write fails, LMDB 3.5.6 overflows the buffer of its error message,
+   * which can crash the process later. The margin is large because a small write may rewrite many pages.
+   * @param {number} bytes the size of the group
    */
   #hasSpace(bytes) {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
@@ -125,10 +125,10 @@ export class Lander {
     while (left) {
       const keys = []
       const walk = tree.walk({ start, end }, { values: false })
-      for (let row = walk.next(); row !== null && keys.length < DELETED_AT_ONCE; row = walk.next()) keys.push(row.key)
+      for (let row = walk.next(); row !== null && keys.length < DELETES_PER_STEP; row = walk.next()) keys.push(row.key)
       walk.close()
       for (const key of keys) tree.delete(key)
-      left = keys.length === DELETED_AT_ONCE
+      left = keys.length === DELETES_PER_STEP
     }
   }
 

@@ -7,7 +7,10 @@ import type { Tree, Walk } from './tree.js'
 
 const NOTHING = new Uint8Array(0)
 
-/** Walks one state of a family: that of a read transaction, which cursors of the same moment share. */
+/**
+ * A cursor over one family in an LMDB read transaction. Cursors opened between the same two writes share the
+ * transaction.
+ */
 export class LmdbCursor implements Cursor {
   readonly #tree: Tree
   readonly #state: Transaction
@@ -18,7 +21,7 @@ export class LmdbCursor implements Cursor {
   #isFresh = true
   #closed = false
 
-  /** Takes the state over: its close lets go of it. */
+  /** Takes ownership of the read transaction `state`, and releases it on close. */
   constructor(tree: Tree, state: Transaction, bounds: Bounds, released: (cursor: LmdbCursor) => void) {
     this.#tree = tree
     this.#state = state
@@ -39,29 +42,29 @@ export class LmdbCursor implements Cursor {
   }
 
   seek(key: Uint8Array): boolean {
-    assert(!this.#closed, 'A cursor was used after its close')
+    assert(!this.#closed, 'A cursor was used after it was closed')
     this.#isFresh = false
     return this.#seek(laterStart(this.#bounds.start, key)!)
   }
 
   seekBefore(key?: Uint8Array): boolean {
-    assert(!this.#closed, 'A cursor was used after its close')
+    assert(!this.#closed, 'A cursor was used after it was closed')
     this.#isFresh = false
     const { start, end } = this.#bounds
     const last = this.#read(() => this.#tree.lastBefore(earlierEnd(end, key), this.#state))
-    if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#lose()
+    if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#invalidate()
     return this.#seek(last)
   }
 
   next(): boolean {
-    assert(!this.#closed, 'A cursor was used after its close')
+    assert(!this.#closed, 'A cursor was used after it was closed')
     if (this.#isFresh) return this.seek(NOTHING)
     return this.#step()
   }
 
   close(): void {
     if (this.#closed) return
-    this.#lose()
+    this.#invalidate()
     this.#closed = true
     this.#state.done()
     this.#released(this)
@@ -77,10 +80,10 @@ export class LmdbCursor implements Cursor {
     const walk = this.#walk
     if (walk === null) return false
     this.#row = this.#read(() => walk.next())
-    return this.#row === null ? this.#lose() : true
+    return this.#row === null ? this.#invalidate() : true
   }
 
-  #lose(): boolean {
+  #invalidate(): boolean {
     this.#walk?.close()
     this.#walk = null
     this.#row = null

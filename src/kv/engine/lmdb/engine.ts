@@ -26,33 +26,38 @@ import { refuseShortFile } from './size-marker.js'
 import type { Tree } from './tree.js'
 
 export interface LmdbOptions {
-  /** Folder of the database and its side file; made where it is missing. The caller keeps other processes out. */
+  /**
+   * The directory of the database and its durable marker, created if missing. The caller must lock out other processes.
+   */
   path: string
-  /** Opens a database that has lost durable batches all the same: see {@link LmdbEngine.lost}. Default false. */
+  /** Opens the database even if it has lost durable batches: see {@link LmdbEngine.lost}. Default false. */
   acceptLoss?: boolean
-  /** The disk failed: what is on it is unknown, so the process must end. Called once. */
+  /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void
   /** A write that takes longer is reported by {@link LmdbEngine.health}. Default 10,000 ms. */
   hangMs?: number
-  /** Address space that is set aside at first; it grows where it must. Default: the size of the disk, 1 to 16 GiB. */
+  /**
+   * The initial size of the memory map, which grows as needed. Default: the size of the disk, limited to 1 to 16 GiB.
+   */
   mapBytes?: number
   clock?: Clock
 }
 
-const PLACES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
-/** Least and most address space that is set aside at first: emulators and some small machines have little of it. */
+const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, place) => [family, place])) as Record<Family, number>
+/** Bounds on the initial memory map. Emulators and some small machines have little address space. */
 const MAP_BYTES_MIN = 1024 ** 3
 const MAP_BYTES_MAX = 16 * 1024 ** 3
 
 /**
- * The engine with a disk where RocksDB has no binary: one LMDB environment, a thread that writes, reads on the caller's
- * thread from the page cache.
+ * The disk engine for platforms without a RocksDB binary. It has one LMDB environment and a writer thread. Reads run on
+ * the caller's thread, from the page cache.
  *
- * Every batch is durable when it is readable, also one that does not ask for it: LMDB without syncs could lose everything.
+ * Every batch is synced before it becomes readable, even with `sync: false`, because an unsynced LMDB could lose all
+ * its data in a crash.
  */
 export class LmdbEngine implements Engine {
   readonly persistent = true
-  /** How many durable batches were lost before this start; 0 unless the loss was accepted. */
+  /** The number of durable batches found to be lost at startup. It is 0 unless `acceptLoss` is set. */
   readonly lost: number
   readonly #environment: RootDatabase
   readonly #trees: readonly Tree[]
@@ -76,7 +81,7 @@ export class LmdbEngine implements Engine {
     this.lost = opened.lost
   }
 
-  /** Opens the database, or creates it. Rejects with STORAGE_FAILED, naming the reason, where it may not be served. */
+  /** Opens or creates the database. Rejects with STORAGE_FAILED and the reason if it cannot be used. */
   static async open(options: LmdbOptions): Promise<LmdbEngine> {
     const { acceptLoss = false, clock = systemClock } = options
     const openEnvironment = await loadEnvironment()
@@ -95,8 +100,8 @@ export class LmdbEngine implements Engine {
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
           if (engine !== null) engine.#commit.fail(error)
         })
-        const see = () => readPages(environment, databases)
-        const watch = new DiskWatch(options.path, clock, see, see())
+        const readUsage = () => readPages(environment, databases)
+        const watch = new DiskWatch(options.path, clock, readUsage, readUsage())
         await watch.start()
         engine = new LmdbEngine({ options, environment, trees, writer, watch, opened })
         return engine
@@ -136,8 +141,8 @@ export class LmdbEngine implements Engine {
   }
 
   /**
-   * Runs `work` when no batch is under way: all that it reads, and all cursors that it opens, belong to one state, that
-   * of batch {@link landed}. It must not wait for anything.
+   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link landed}.
+   * `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
     return this.#commit.between(work)
@@ -147,7 +152,7 @@ export class LmdbEngine implements Engine {
     return this.#commit.durable
   }
 
-  /** Number of the last batch that reads see. */
+  /** The sequence number of the last readable batch. */
   landed(): number {
     return this.#commit.landed
   }
@@ -155,16 +160,16 @@ export class LmdbEngine implements Engine {
   stats(): EngineStats {
     const { freeBytes, diskBytes, seen } = this.#watch
     const pressure = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: this.#commit.oldestWriteMs }
-    // The file never gets shorter: what is free in it is written before it grows.
+    // The file never shrinks, but its free pages are reused before it grows, so they count as free space.
     return { freeBytes: freeBytes + seen.freeBytes, diskBytes, ...this.#commit.counts, pressure }
   }
 
   bytes(family: Family): number {
     const counted = countFirst(this.cursor(family, {}))
-    return counted.all ? counted.bytes : Math.max(counted.bytes, this.#watch.seen.familyBytes[PLACES[family]]!)
+    return counted.all ? counted.bytes : Math.max(counted.bytes, this.#watch.seen.familyBytes[FAMILY_INDEXES[family]]!)
   }
 
-  /** What keeps writes from being done. */
+  /** Returns the problems that currently block writes. */
   health(): HealthReason[] {
     return this.#commit.health()
   }
@@ -180,12 +185,12 @@ export class LmdbEngine implements Engine {
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
-    // After a failed write nobody knows what state it is in: see `batch-writer.js`.
+    // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.js`.
     if (!this.#commit.failed) await this.#environment.close()
   }
 
   #treeOf(family: Family): Tree {
-    return this.#trees[PLACES[family]]!
+    return this.#trees[FAMILY_INDEXES[family]]!
   }
 }
 

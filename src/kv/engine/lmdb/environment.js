@@ -3,15 +3,16 @@ import { open } from 'lmdb'
 import { OWN_FAMILY } from './layout.js'
 import { Tree } from './tree.js'
 
-/** Readers that may each see a state of their own, beside those that share one. */
+/** Maximum number of concurrent read transactions. Cursors that share one count once. */
 const READERS_MAX = 4_096
 
 /**
- * Opens the environment, or creates it. Threads of one process that open the same path share it.
+ * Opens or creates the LMDB environment. Threads of one process that open the same path share it.
  *
- * A commit waits for two syncs, of its pages and of the page that names them: without `overlappingSync`, which would
- * answer before. `mapBytes` is address space, not memory: much, so that it hardly ever grows while someone reads.
- * @param {string} path of the folder
+ * A commit waits for two syncs: its data pages, then the meta page. `overlappingSync` is off because it would return
+ * earlier. `mapBytes` is address space, not memory. It should be large, so that the map rarely has to grow during
+ * reads.
+ * @param {string} path the database directory
  * @param {{ mapBytes: number, families: readonly string[] }} options
  */
 export function openEnvironment(path, { mapBytes, families }) {

@@ -2,37 +2,38 @@
 import { crc32 } from 'node:zlib'
 
 /**
- * How keys and values lie in LMDB, one of its databases for each family.
+ * The layout of keys and values in LMDB, which has one database per column family.
  *
- * LMDB takes keys of 1 to 1,978 bytes, ours have 0 to some hundred thousand (a topic is up to 64 KiB). So keys form a
- * tree of nodes. A node is a sorted map; a key of it has less than CHUNK_BYTES, and lies here as
+ * LMDB accepts keys of 1 to 1,978 bytes, but ours range from 0 to a few hundred thousand (a topic can have 64 KiB).
+ * Keys therefore form a tree of nodes, each a sorted map. A key shorter than CHUNK_BYTES is stored directly:
  *
  *     root:   0x01 | key                  -> crc u32 | value
  *     others: 0x02 | node u48 BE | key    -> crc u32 | value
  *
- * A longer key is cut: its first CHUNK_BYTES lead to another node, which holds the rest in the same way:
+ * A longer key is split. Its first CHUNK_BYTES link to a child node, which stores the rest in the same way:
  *
  *     ... | CHUNK_BYTES bytes             -> crc u32 | node u48 BE
  *
- * That keeps the order: what begins with these bytes stands together, behind all that is shorter. Numbers of nodes are
- * never used twice; a node without keys is gone, with the way to it. Hardly any key leaves the root.
+ * This preserves the key order, because all keys with the same first chunk are adjacent. Node numbers are never reused,
+ * and an empty node is removed together with its link. Almost all keys fit in the root.
  *
- * LMDB has no checksums of its own: the crc is over key and value as they lie here.
+ * LMDB has no checksums, so each value starts with a CRC of the LMDB key and the value.
  */
 export const CHUNK_BYTES = 1_900
 export const ROOT = 0
 
-/** Database of the engine's own keys, which are not cut. */
+/** The LMDB database for the engine's internal keys, which are stored as they are. */
 export const OWN_FAMILY = 'own'
-/** The next free number of a node, u64 BE. */
+/** The key of the next free node number (u64 BE). */
 export const NODE_KEY = Buffer.from('node')
 
 const CRC_BYTES = 4
 const NODE_BYTES = 6
 
 /**
+ * Returns the LMDB key for a key within a node.
  * @param {number} node
- * @param {Uint8Array} key of the node: at most CHUNK_BYTES
+ * @param {Uint8Array} key at most CHUNK_BYTES long
  */
 export function placeOf(node, key) {
   const start = prefixBytes(node)
@@ -44,7 +45,7 @@ export function placeOf(node, key) {
 }
 
 /**
- * Bytes of a place before the node's own key.
+ * Returns the length of the prefix that a node's LMDB keys start with.
  * @param {number} node
  */
 export function prefixBytes(node) {
@@ -52,7 +53,7 @@ export function prefixBytes(node) {
 }
 
 /**
- * The first place behind all of a node.
+ * Returns the exclusive upper bound of a node's LMDB keys.
  * @param {number} node
  */
 export function endOf(node) {
@@ -71,15 +72,15 @@ export function seal(place, value) {
 }
 
 /**
- * Throws where it is not what was written.
- * @param {Uint8Array} place
+ * Verifies and strips a value's checksum. Throws on a mismatch.
+ * @param {Uint8Array} place the LMDB key
  * @param {Uint8Array} bytes
- * @returns {Uint8Array} the value, a view
+ * @returns {Uint8Array} a view of the value
  */
 export function unseal(place, bytes) {
   const value = bytes.subarray(CRC_BYTES)
   const isWhole = bytes.length >= CRC_BYTES && viewOf(bytes).getUint32(0, true) === crc32(value, crc32(place))
-  if (!isWhole) throw new Error(`the record at ${Buffer.from(place).toString('hex')} is damaged: its checksum differs`)
+  if (!isWhole) throw new Error(`the record at ${Buffer.from(place).toString('hex')} is damaged: checksum mismatch`)
   return value
 }
 

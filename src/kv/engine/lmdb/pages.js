@@ -1,15 +1,15 @@
 // @ts-check
 /**
- * What lies where in the database's file.
+ * The page usage of the database file.
  * @typedef {object} Pages
- * @property {number[]} familyBytes of pages in use, by place in FAMILIES
- * @property {number} freeBytes of pages that are free to be written again
+ * @property {number[]} familyBytes bytes of the pages in use, by index in FAMILIES
+ * @property {number} freeBytes bytes of the pages that can be reused
  */
 
 /** @typedef {{ pageSize: number, treeBranchPageCount: number, treeLeafPageCount: number, overflowPages: number }} Tree */
 /** @typedef {Tree & { lastPageNumber: number, root: Tree, free: Tree }} Stats */
 
-/** Pages that name the others. */
+/** LMDB's two meta pages, which point to the roots of all trees. */
 const META_PAGES = 2
 
 /**

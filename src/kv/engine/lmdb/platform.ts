@@ -1,6 +1,6 @@
 import { BrokerError } from '../../../base/errors.ts'
 
-/** Loads LMDB, or says that this machine has no binary of it. */
+/** Loads LMDB. Throws STORAGE_FAILED if there is no working binary for this platform. */
 export async function loadEnvironment(): Promise<typeof import('./environment.js').openEnvironment> {
   try {
     return (await import('./environment.js')).openEnvironment

@@ -3,15 +3,16 @@ import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync, wri
 import { join } from 'node:path'
 
 /**
- * How long the database's file is at least, beside it: LMDB reads it as memory, and what was cut off would end the
- * process at the first look. Noted after each commit that made the file longer, not synced: it may lag behind.
+ * A file next to the database that records the database file's minimum length. LMDB maps that file into memory, so
+ * reading a truncated one would crash the process. The length is written after each commit that grew the file. It is
+ * not synced, so it may lag.
  */
 export class LengthFile {
   #data
   #file
   #noted = 0
 
-  /** @param {string} path of the folder */
+  /** @param {string} path the database directory */
   constructor(path) {
     this.#data = openSync(join(path, 'data.mdb'), 'r')
     const file = join(path, 'length')
@@ -34,8 +35,8 @@ export class LengthFile {
 }
 
 /**
- * Throws where the database's file was cut, before anything reads it.
- * @param {string} path of the folder
+ * Throws if the database file is truncated. Call it before LMDB opens the file.
+ * @param {string} path the database directory
  */
 export function refuseShortFile(path) {
   const file = join(path, 'data.mdb')
@@ -45,5 +46,5 @@ export function refuseShortFile(path) {
   const { size } = statSync(file)
   if (size >= Number(noted.readBigUInt64LE())) return
   const needed = noted.readBigUInt64LE()
-  throw new Error(`"${file}" was cut: it has ${size} of ${needed} bytes, acknowledged writes are lost`)
+  throw new Error(`"${file}" is truncated: it has ${size} of ${needed} bytes, so acknowledged writes are lost`)
 }

@@ -2,12 +2,14 @@
 import { CHUNK_BYTES, decodeNode, encodeNode, endOf, placeOf, prefixBytes, ROOT, seal, unseal } from './layout.js'
 
 /** @typedef {import('lmdb').Database<Buffer, Buffer>} Database */
-/** @typedef {import('lmdb').Transaction | undefined} State undefined: the newest, or that of the write under way */
+/**
+ * @typedef {import('lmdb').Transaction | undefined} State undefined: the latest state, or the current write transaction
+ */
 /** @typedef {{ start?: Uint8Array | undefined, end?: Uint8Array | undefined }} Bounds */
 
 const NOTHING = new Uint8Array(0)
 
-/** One family: keys of any length, as drawn in `layout.js`. */
+/** One column family in LMDB, with keys of any length. See `layout.js` for the encoding. */
 export class Tree {
   #database
 
@@ -21,12 +23,12 @@ export class Tree {
    * @param {State} [state]
    */
   get(key, state) {
-    const way = this.#follow(key, state)
-    return way.rest.length < CHUNK_BYTES ? this.#read(placeOf(way.node, way.rest), state) : undefined
+    const path = this.#follow(key, state)
+    return path.rest.length < CHUNK_BYTES ? this.#read(placeOf(path.node, path.rest), state) : undefined
   }
 
   /**
-   * Within a write.
+   * Must be called in a write transaction.
    * @param {Uint8Array} key
    * @param {Uint8Array} value
    * @param {() => number} newNode
@@ -43,14 +45,14 @@ export class Tree {
   }
 
   /**
-   * Within a write.
+   * Must be called in a write transaction.
    * @param {Uint8Array} key
    */
   delete(key) {
     const { node, rest, steps } = this.#follow(key, undefined)
     if (rest.length >= CHUNK_BYTES) return
     this.#database.removeSync(placeOf(node, rest))
-    // A node that has become empty goes, and with it the way to it.
+    // Remove the links to nodes that have become empty.
     let empty = node
     for (const step of steps.reverse()) {
       if (this.#hasKeys(empty)) return
@@ -60,16 +62,16 @@ export class Tree {
   }
 
   /**
-   * From the first key >= `from` on; close it.
+   * Returns an iterator over the keys within `bounds`. The caller must close it.
    * @param {Bounds} bounds
-   * @param {{ state?: State, values?: boolean }} [options] without values they are empty
+   * @param {{ state?: State, values?: boolean }} [options] with `values: false`, all values are empty
    */
   walk(bounds, { state, values = true } = {}) {
     return new Walk(this, this.#database, { bounds, state, values })
   }
 
   /**
-   * The last key before `key`; undefined = the last of all.
+   * Returns the last key before `key`, or the very last key if `key` is undefined.
    * @param {Uint8Array | undefined} key
    * @param {State} state
    * @returns {Uint8Array | null}
@@ -77,9 +79,9 @@ export class Tree {
   lastBefore(key, state) {
     if (key === undefined) return this.#lastOf(ROOT, NOTHING, state)
     const { node, rest, steps } = this.#follow(key, state)
-    const ways = [...steps, { node, chunk: rest.subarray(0, CHUNK_BYTES) }]
-    for (let depth = ways.length - 1; depth >= 0; depth--) {
-      const { node: at, chunk } = /** @type {{ node: number, chunk: Uint8Array }} */ (ways[depth])
+    const levels = [...steps, { node, chunk: rest.subarray(0, CHUNK_BYTES) }]
+    for (let depth = levels.length - 1; depth >= 0; depth--) {
+      const { node: at, chunk } = /** @type {{ node: number, chunk: Uint8Array }} */ (levels[depth])
       const row = this.#backward(at, { start: placeOf(at, chunk), exclusiveStart: true }, state)
       const prefix = key.subarray(0, depth * CHUNK_BYTES)
       if (row !== null) return this.#lastBelow(row, prefix, state)
@@ -88,9 +90,9 @@ export class Tree {
   }
 
   /**
-   * The node that the first bytes of a rest lead to; null where none does.
+   * Returns the child node that the first chunk of `rest` links to, or null.
    * @param {number} node
-   * @param {Uint8Array} rest at least CHUNK_BYTES
+   * @param {Uint8Array} rest at least CHUNK_BYTES long
    * @param {State} state
    */
   child(node, rest, state) {
@@ -99,7 +101,7 @@ export class Tree {
   }
 
   /**
-   * Goes down as far as there is a way.
+   * Follows the links along `key` as far as they exist.
    * @param {Uint8Array} key
    * @param {State} state
    */
@@ -140,7 +142,7 @@ export class Tree {
   }
 
   /**
-   * The last key of a node before a place.
+   * Returns a node's last key before the LMDB key `from.start`.
    * @param {number} node
    * @param {import('lmdb').RangeOptions} from
    * @param {State} state
@@ -180,7 +182,7 @@ export class Tree {
   }
 }
 
-/** The keys of a tree in their order, in one state. */
+/** Iterates over the keys of a tree in order, within one transaction. */
 export class Walk {
   #tree
   #database
@@ -224,7 +226,7 @@ export class Walk {
     return null
   }
 
-  /** Lets go of the state. */
+  /** Closes the LMDB iterators. */
   close() {
     for (const { rows } of this.#frames.splice(0)) rows.return?.()
   }

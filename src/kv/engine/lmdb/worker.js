@@ -1,17 +1,17 @@
 // @ts-check
 import { parentPort, workerData } from 'node:worker_threads'
 import { StorageWorker } from '../disk/storage-worker.js'
-import { Lander } from './batch-writer.js'
+import { LmdbBatchWriter } from './batch-writer.js'
 import { openEnvironment } from './environment.js'
 
 /** @typedef {import('../disk/storage-worker.js').Setup & { path: string, mapBytes: number, families: string[] }} Setup */
 
 /**
- * The storage worker of LMDB: it shares the environment of the thread that opened it, by its path.
+ * Creates the batch writer of the LMDB storage worker. Opening the same path shares the main thread's environment.
  * @param {Setup} setup
  */
-function landerOf({ path, mapBytes, families }) {
-  return new Lander(path, openEnvironment(path, { mapBytes, families }))
+function createBatchWriter({ path, mapBytes, families }) {
+  return new LmdbBatchWriter(path, openEnvironment(path, { mapBytes, families }))
 }
 
-if (parentPort !== null) new StorageWorker(parentPort, landerOf(workerData), workerData)
+if (parentPort !== null) new StorageWorker(parentPort, createBatchWriter(workerData), workerData)

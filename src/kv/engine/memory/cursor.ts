@@ -5,18 +5,18 @@ import { Inner, type Leaf, type Node } from './node.ts'
 
 const NOTHING = new Uint8Array(0)
 
-/** Walks one snapshot of a tree: nodes of it are never changed, so nothing is locked and nothing is copied. */
+/** A cursor over one snapshot of a tree. Snapshot nodes are immutable, so it needs no locks or copies. */
 export class TreeCursor implements Cursor {
   readonly #root: Node
   readonly #start: Uint8Array | undefined
   readonly #end: Uint8Array | undefined
   #release: (() => void) | null
-  /** Inner nodes from the root down, and the child taken in each. */
+  /** The inner nodes from the root down, and the index of the child taken in each. */
   readonly #path: Inner[] = []
   readonly #turns: number[] = []
   #leaf: Leaf | null = null
   #index = 0
-  /** Entries of the leaf within the bounds end here. */
+  /** The index after the leaf's last entry that is within the bounds. */
   #limit = 0
   #fresh = true
 
@@ -48,8 +48,8 @@ export class TreeCursor implements Cursor {
     this.#descend(end, true)
     const leaf = this.#leaf!
     this.#index = (end === undefined ? leaf.count : leaf.lowerBound(end)) - 1
-    if (this.#index < 0 && !this.#climb(-1)) return this.#lose()
-    if (this.#start !== undefined && this.#leaf!.compareAt(this.#index, this.#start) < 0) return this.#lose()
+    if (this.#index < 0 && !this.#climb(-1)) return this.#invalidate()
+    if (this.#start !== undefined && this.#leaf!.compareAt(this.#index, this.#start) < 0) return this.#invalidate()
     this.#limitLeaf()
     return true
   }
@@ -75,16 +75,16 @@ export class TreeCursor implements Cursor {
     return this.#index < this.#limit || this.#enterNext()
   }
 
-  /** Goes on in the next leaf, unless this one ended at the bounds. */
+  /** Advances to the next leaf, unless the upper bound was reached in this one. */
   #enterNext(): boolean {
-    if (this.#limit < this.#leaf!.count || !this.#climb(1)) return this.#lose()
+    if (this.#limit < this.#leaf!.count || !this.#climb(1)) return this.#invalidate()
     this.#limitLeaf()
-    return this.#limit > 0 || this.#lose()
+    return this.#limit > 0 || this.#invalidate()
   }
 
-  /** To the leaf that holds `key`; undefined = the last or the first of all. */
+  /** Descends to the leaf for `key`. If `key` is undefined, `last` selects the last or the first leaf. */
   #descend(key: Uint8Array | undefined, last: boolean): void {
-    assert(this.#release !== null, 'A cursor was used after its close')
+    assert(this.#release !== null, 'A cursor was used after it was closed')
     this.#fresh = false
     this.#path.length = 0
     this.#turns.length = 0
@@ -98,7 +98,9 @@ export class TreeCursor implements Cursor {
     this.#leaf = node
   }
 
-  /** To the neighbouring leaf: its first entry going up, its last going down. False where there is none. */
+  /**
+   * Moves to the first entry of the next leaf, or the last entry of the previous one. Returns false if there is none.
+   */
   #climb(step: 1 | -1): boolean {
     let depth = this.#path.length - 1
     while (depth >= 0) {
@@ -129,7 +131,7 @@ export class TreeCursor implements Cursor {
     this.#limit = open ? leaf.count : leaf.lowerBound(end)
   }
 
-  #lose(): boolean {
+  #invalidate(): boolean {
     this.#leaf = null
     return false
   }

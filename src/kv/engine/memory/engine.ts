@@ -10,12 +10,12 @@ import {
 } from '../engine.ts'
 import { type Snapshot, Tree } from './tree.ts'
 
-/** One state of all families, for ever unchanged; taking one costs nothing. */
+/** An immutable snapshot of all families. Taking one copies nothing. */
 export type Image = Record<Family, Snapshot>
 
 /**
- * The engine of a node without a disk: one {@link Tree} a family. A batch is landed, and as durable as it gets, by the
- * time `write` returns; nothing survives the process.
+ * The engine of a node without a disk, with one {@link Tree} per family. A batch is applied before `write` returns, and
+ * nothing survives the process.
  */
 export class MemoryEngine implements Engine {
   readonly persistent = false
@@ -38,10 +38,10 @@ export class MemoryEngine implements Engine {
   write(batch: Batch): Promise<void> {
     if (this.#closed) return Promise.reject(new BrokerError('CLOSED', 'Cannot write a batch: the engine is closed'))
     this.land(batch)
-    return LANDED
+    return RESOLVED
   }
 
-  /** As {@link write}, for a caller that knows that this engine is never late. */
+  /** Like {@link write}, but without a promise. */
   land(batch: Batch): void {
     for (const { family, write } of batch.writes) {
       const tree = this.#trees[family]
@@ -73,7 +73,7 @@ export class MemoryEngine implements Engine {
   }
 }
 
-const LANDED = Promise.resolve()
+const RESOLVED = Promise.resolve()
 
 function byFamily<T>(make: (family: Family) => T): Record<Family, T> {
   const record = {} as Record<Family, T>

@@ -1,22 +1,24 @@
 import { searchPacked } from './packed.ts'
 
 /**
- * Nodes of the memory engine's B+tree.
+ * The nodes of the memory engine's B+tree.
  *
- * A leaf keeps its entries packed in one byte array that is only ever appended to, and a table of four numbers an
- * entry. So an entry costs no object (a million entries of separate arrays cost 300 bytes each, packed ones about 50),
- * a search touches one piece of memory, a view handed out stays true for ever, and a copy of the leaf shares the bytes.
+ * A leaf packs its entries into one append-only byte array, indexed by a table with four numbers per entry. An entry
+ * therefore needs no object (about 50 bytes of overhead instead of 300), a search touches contiguous memory, returned
+ * views stay valid, and a copy of the leaf can share the bytes.
  */
 export type Node = Leaf | Inner
 
-/** Most entries of a leaf, most children of an inner node. */
+/** The maximum number of entries in a leaf, and of children in an inner node. */
 export const LEAF_ENTRIES_MAX = 64
 export const CHILDREN_MAX = 64
 /** A leaf is split beyond this many live bytes, so that compaction and copies stay short. */
 const LEAF_BYTES_MAX = 32 * 1024
-/** Longer values are kept as arrays of their own. */
+/** Longer values are stored as separate arrays (blobs). */
 const INLINE_BYTES_MAX = 1024
-/** Numbers of an entry in {@link Leaf.slots}: key offset, key length, value offset (or place in blobs), value length. */
+/**
+ * The numbers per entry in {@link Leaf.slots}: key offset, key length, value offset or blob index, and value length.
+ */
 const SLOT = 4
 
 export class Leaf {
@@ -25,7 +27,7 @@ export class Leaf {
   slots: Uint32Array
   bytes: Uint8Array
   used = 0
-  /** Bytes of keys and inline values in use; `used - live` are dead. */
+  /** The bytes of live keys and inline values. The other `used - live` bytes are garbage. */
   live = 0
   /** Bytes of blobs in use. */
   blobBytes = 0
@@ -41,7 +43,7 @@ export class Leaf {
     return new Leaf(generation, new Uint32Array(LEAF_ENTRIES_MAX * SLOT), new Uint8Array(bytesCapacity))
   }
 
-  /** A copy that may be changed. It appends to the same bytes, beyond what this one reads. */
+  /** Returns a mutable copy. It shares the byte array, and appends beyond the part that this leaf reads. */
   clone(generation: number): Leaf {
     const copy = new Leaf(generation, this.slots.slice(), this.bytes)
     copy.count = this.count
@@ -52,12 +54,12 @@ export class Leaf {
     return copy
   }
 
-  /** As {@link searchPacked}. */
+  /** See {@link searchPacked}. */
   search(key: Uint8Array): number {
     return searchPacked(this, SLOT, key)
   }
 
-  /** Index of the first entry with a key >= `key`; `count` where there is none. */
+  /** Returns the index of the first entry with a key >= `key`, or `count` if there is none. */
   lowerBound(key: Uint8Array): number {
     const found = searchPacked(this, SLOT, key)
     return found < 0 ? ~found : found
@@ -135,7 +137,7 @@ export class Leaf {
     } else this.slots[at + 2] = this.#append(value)
   }
 
-  /** Counts the value as dead. Zero length, so that a compaction in between does not copy it. */
+  /** Marks the value as garbage, and sets its length to zero so that a compaction does not copy it. */
   #dropValue(at: number): void {
     const length = this.slots[at + 3]!
     if (length > INLINE_BYTES_MAX) {
@@ -153,7 +155,10 @@ export class Leaf {
     return offset
   }
 
-  /** Makes room: by moving the live bytes to a new array, since old views may still be read. */
+  /**
+   * Ensures capacity by compacting the live bytes into a new array. The old one is left intact, because views of it may
+   * be in use.
+   */
   #reserve(length: number): void {
     if (this.used + length <= this.bytes.length) return
     const source = this.bytes
@@ -190,10 +195,13 @@ export class Leaf {
 export class Inner {
   readonly generation: number
   readonly children: Node[]
-  /** Packed as in a leaf, two numbers each. Key i is the least that may be in child i + 1. Never changed in place. */
+  /**
+   * Separator keys, packed as in a leaf with two numbers each. Key i is the lower bound of child i + 1. Never modified
+   * in place.
+   */
   bytes!: Uint8Array
   slots!: Uint32Array
-  /** Of keys: one less than children. */
+  /** The number of keys, which is one less than the number of children. */
   count = 0
 
   constructor(generation: number, keys: readonly Uint8Array[], children: Node[]) {
@@ -225,7 +233,7 @@ export class Inner {
     return keys
   }
 
-  /** Changes children and the keys between them together; both change once in some 50 writes. */
+  /** Splices the children and their separator keys together. This happens about once in 50 writes. */
   splice(at: { key: number; child: number }, remove: number, key?: Uint8Array, child?: Node): void {
     const keys = this.keys()
     if (key === undefined || child === undefined) {
@@ -257,12 +265,12 @@ export class Inner {
 }
 
 function copyRange(target: Uint8Array, at: number, source: Uint8Array, from: number, length: number): void {
-  // A call of `set` with its view costs as much as a loop over some 32 bytes.
+  // Calling `set` with a new view costs as much as a loop over about 32 bytes.
   if (length > 32) target.set(length === source.length ? source : source.subarray(from, from + length), at)
   else for (let i = 0; i < length; i++) target[at + i] = source[from + i]!
 }
 
-/** The value itself, or a copy where it is a small part of a large buffer that it would keep alive. */
+/** Returns the value, or a copy if it is a small view that would keep a large buffer alive. */
 function unpinned(value: Uint8Array): Uint8Array {
   return value.buffer.byteLength > value.length * 2 ? value.slice() : value
 }

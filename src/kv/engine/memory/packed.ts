@@ -1,12 +1,12 @@
 /**
- * Search among packed keys: `slots[i * stride]` is the offset of key i in `bytes`, the next number its length.
+ * Binary search among packed keys. `slots[i * stride]` is the offset of key i in `bytes`, and the next number is its
+ * length.
  *
- * Hot: three or four searches a read. Neighbouring keys share long prefixes (tenant, topic), so the bytes that the key
- * is known to share with both ends of the interval are not compared again.
+ * Hot path: each read does three or four searches. Neighbouring keys share long prefixes (tenant, topic), so the bytes
+ * that `key` is known to share with both ends of the interval are not compared again.
  * Source: Manber and Myers, "Suffix arrays", 1993, 2.1 (binary search with the lesser of two common prefixes).
  *
- * @returns the index of the first key >= `key`, `count` where there is none; or its complement (`~index`) where that key
- * equals `key`.
+ * @returns `~index` if `key` is found. Otherwise the index of the first greater key, or `count` if there is none.
  */
 export function searchPacked(
   packed: { readonly bytes: Uint8Array; readonly slots: Uint32Array; readonly count: number },

@@ -7,14 +7,14 @@ import { type Image, MemoryEngine } from './engine.ts'
 export interface SimulatedOptions {
   clock: Clock
   random: Random
-  /** Longest time that a batch takes, in milliseconds; each takes a random part of it. Default 5. */
+  /** The maximum latency of a batch in ms. Each takes a random fraction of it. Default 5. */
   writeMsMax?: number
 }
 
 export interface CrashOptions {
-  /** How many of the batches not yet durable had reached the disk all the same. Default 0. */
+  /** How many of the batches that were not yet durable reached the disk anyway. Default 0. */
   survivors?: number
-  /** How many of the last durable batches are lost too, as when the write-ahead log is damaged. Default 0, most 8. */
+  /** How many of the last durable batches are lost too, as with a damaged write-ahead log. Default 0, at most 8. */
   tornDurable?: number
 }
 
@@ -25,19 +25,20 @@ interface Pending {
 }
 
 /**
- * A disk to break: a memory engine whose batches take time, and whose unsynced ones are lost in a {@link crash}.
+ * A simulated disk for fault injection: a memory engine whose writes take time, and whose unsynced batches are lost in
+ * a {@link crash}.
  *
- * Batches are readable, and resolve, in their order, one at a time: a synced batch when it is on disk, an unsynced one
- * before. A batch that was half written at the crash is lost whole, since a real log knows it by its checksum.
+ * Batches become readable and resolve one at a time, in order. Only a synced batch is durable by then. A half-written
+ * batch is lost entirely, as a real write-ahead log would reject it by its checksum.
  */
 export class SimulatedEngine implements Engine {
   readonly persistent = true
   readonly #options: SimulatedOptions
   readonly #memory: MemoryEngine
   readonly #queue: Pending[] = []
-  /** Landed and not durable. */
+  /** Batches that are readable but not yet durable. */
   #unsynced: Batch[] = []
-  /** The last durable states, the newest at the end. */
+  /** The most recent durable states, oldest first. */
   readonly #images: Image[]
   #durable: number
   #syncs = 0
@@ -68,7 +69,7 @@ export class SimulatedEngine implements Engine {
     if (this.#state === 'failed')
       return Promise.reject(new BrokerError('STORAGE_FAILED', 'Cannot write: the disk failed'))
     return new Promise((resolve, reject) => {
-      // Whatever calls a crashed engine belongs to a process that is no more: it never hears an answer.
+      // The caller belongs to a crashed process, so the promise never settles.
       if (this.#state === 'crashed') return
       this.#queue.push({ batch, resolve, reject })
       this.#pump()
@@ -93,12 +94,12 @@ export class SimulatedEngine implements Engine {
     if (this.#state !== 'crashed') this.#state = 'closed'
   }
 
-  /** The next batch fails, and the engine with it. */
+  /** Makes the next batch fail, which fails the engine. */
   failNext(error: Error = new BrokerError('STORAGE_FAILED', 'The disk failed')): void {
     this.#failNext = error
   }
 
-  /** Batches wait until {@link resume}. */
+  /** Blocks all batches until {@link resume}. */
   hang(): void {
     if (this.#state !== 'open') return
     this.#state = 'hung'
@@ -112,12 +113,12 @@ export class SimulatedEngine implements Engine {
     this.#pump()
   }
 
-  /** Batches that a crash now could lose. */
+  /** The number of batches that a crash could lose now. */
   get undurable(): number {
     return this.#unsynced.length + this.#queue.length
   }
 
-  /** Ends this engine in the middle of things: what it leaves on disk is opened by the engine returned. */
+  /** Simulates a crash. Returns a new engine that has opened what was left on the disk. */
   crash(options: CrashOptions = {}): SimulatedEngine {
     const { survivors = 0, tornDurable = 0 } = options
     this.#writing?.()

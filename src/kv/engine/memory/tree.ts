@@ -4,19 +4,19 @@ import { TreeCursor } from './cursor.ts'
 import { CHILDREN_MAX, Inner, LEAF_ENTRIES_MAX, Leaf, type Node } from './node.ts'
 
 /**
- * An ordered map of byte strings: a B+tree whose nodes are copied on the first write after a snapshot.
+ * An ordered map of byte strings, as a copy-on-write B+tree.
  *
- * A node belongs to the generation that made it. A snapshot (every cursor holds one) is the root and nothing else: the
- * next write opens a new generation, and copies the nodes on its way that belong to an older one. A cursor that is
- * closed before the next write costs no copy at all.
+ * Each node belongs to the generation that created it. A snapshot, which every cursor holds, is just a root. The first
+ * write after a snapshot starts a new generation and copies the older nodes on its path. A cursor that is closed before
+ * the next write causes no copies.
  *
- * Measured (`bench/micro/engine.ts`): a get takes 0.35 us among a thousand keys; among a million, in random order, some
- * twelve cache misses: 2.5 us where a miss costs 200 ns. 55 bytes an entry beside key and value.
+ * Measured with `bench/micro/engine.ts`: a get takes 0.35 us among a thousand keys. A random get among a million causes
+ * about twelve cache misses, or 2.5 us at 200 ns per miss. The overhead is 55 bytes per entry.
  */
 export class Tree {
   #root: Node
   #generation = 1
-  /** Snapshots of the current generation that are still open. */
+  /** The number of open snapshots of the current generation. */
   #pins = 0
   #count = 0
   #bytes = 0
@@ -60,7 +60,7 @@ export class Tree {
     return true
   }
 
-  /** Deletes [start, end); nothing where the end is not after the start. */
+  /** Deletes [start, end). Does nothing if `end` is not after `start`. */
   deleteRange(start: Uint8Array, end: Uint8Array): void {
     if (compareBytes(start, end) >= 0) return
     this.#beginWrite()
@@ -77,7 +77,7 @@ export class Tree {
     })
   }
 
-  /** The state of now, for {@link constructor}. */
+  /** Returns an immutable snapshot, from which a new tree can be constructed. */
   snapshot(): Snapshot {
     this.#pins++
     return { root: this.#root, generation: this.#generation, count: this.#count, bytes: this.#bytes }
@@ -114,7 +114,7 @@ export class Tree {
     }
     this.#bytes += leaf.size() - sizeBefore
     if (!leaf.overfull) return null
-    // Appending leaves full leaves behind: keys that only rise fill them all.
+    // After an append, split off only the last entry, so that ascending keys leave completely full leaves.
     const at = found === leaf.count - 1 ? found : leaf.count >>> 1
     const right = Leaf.empty(this.#generation, 64)
     right.take(leaf, at, leaf.count)
@@ -155,7 +155,7 @@ export class Tree {
       node.children[index] = child
       this.#deleteRangeFrom(child, start, end)
     }
-    for (let index = first + 1; index < last; index++) this.#forget(node.children[index]!)
+    for (let index = first + 1; index < last; index++) this.#subtractTotals(node.children[index]!)
     if (last - first > 1) node.splice({ key: first + 1, child: first + 1 }, last - first - 1)
     if (last > first) this.#join(node, first + 1)
     if (first < node.children.length) this.#join(node, first)
@@ -169,14 +169,14 @@ export class Tree {
     this.#bytes += leaf.size() - sizeBefore
   }
 
-  #forget(node: Node): void {
+  #subtractTotals(node: Node): void {
     if (node instanceof Leaf) {
       this.#count -= node.count
       this.#bytes -= node.size()
-    } else for (const child of node.children) this.#forget(child)
+    } else for (const child of node.children) this.#subtractTotals(child)
   }
 
-  /** Removes the child where it is empty; joins it with a neighbour where both are small. */
+  /** Removes a child that is empty, or merges it with a neighbour if both are small. */
   #join(parent: Inner, index: number): void {
     const child = parent.children[index]!
     const size = sizeOf(child)
@@ -202,7 +202,7 @@ export class Tree {
   }
 }
 
-/** A state of a {@link Tree}, for ever unchanged. */
+/** An immutable state of a {@link Tree}. */
 export interface Snapshot {
   readonly root: Node
   readonly generation: number
@@ -223,7 +223,7 @@ function sizeOf(node: Node): number {
       : node.children.length
 }
 
-/** The root without levels that hold a single child. */
+/** Removes the top levels that have only one child, and returns the new root. */
 function collapsed(root: Node): Node {
   let node = root
   while (node instanceof Inner && node.children.length === 1) node = node.children[0]!

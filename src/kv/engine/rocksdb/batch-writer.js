@@ -16,8 +16,8 @@ import {
 import { PENDING_KEY, STATE_VERSION } from './layout.js'
 
 /**
- * A deleteRange over at most so many keys becomes deletes in the same atomic write. Beyond, it is a range tombstone: a
- * scan costs about 3 us a key, and each tombstone a little of every later read.
+ * A deleteRange over at most this many keys becomes point deletes in the same atomic write. A larger one becomes a
+ * range tombstone. Finding the keys costs about 3 us each, whereas every tombstone slightly slows all later reads.
  */
 const POINT_DELETES_MAX = 1_000
 
@@ -26,19 +26,19 @@ const POINT_DELETES_MAX = 1_000
 /** @typedef {import('rocksdb/binding.js').Column} Column */
 
 /**
- * Writes groups of batches into RocksDB: one atomic write, and one fdatasync, for all batches of a group.
+ * Writes groups of batches to RocksDB, with one atomic write and one fdatasync per group.
  *
- * The binding has no deleteRange within a batch. A batch with a large one lands in several steps: it is written down
- * whole as pending, executed step by step while readers wait, and the last step takes the record away. A crash in
- * between is made good by {@link resume}. The steps need no sync of their own: the log keeps a prefix of what was
- * written, and the record came first.
+ * The binding does not support deleteRange within a batch, so a batch with a large one is written in steps. First the
+ * whole batch is stored as a pending record. It is then executed step by step while readers wait, and the last step
+ * deletes the record. After a crash, {@link resume} completes it. The steps need no sync, because the write-ahead log
+ * always keeps a prefix of the writes and the record comes first.
  */
-export class Lander {
+export class RocksBatchWriter {
   #database
   #families
   #own
   #state
-  /** One for ever: a fresh one for each write cost twice the memory. */
+  /** Reused for every write, because allocating a new batch each time doubled memory use. */
   #batch = binding.batch_init()
   syncs = 0
   /** The macOS binary is built without F_FULLFSYNC. */
@@ -57,25 +57,25 @@ export class Lander {
   }
 
   /**
-   * Blocks until the group is landed, and with `sync` durable.
+   * Writes a group. Blocks until it is readable and, with `sync`, durable.
    * @param {Uint8Array} group
-   * @param {number} first number of its first batch
+   * @param {number} first the sequence number of its first batch
    * @param {boolean} sync
    */
-  land(group, first, sync) {
+  writeGroup(group, first, sync) {
     const view = viewOf(group)
     let number = first
-    let unlanded = 0
+    let unwritten = 0
     for (let at = 0; at < group.length; number++) {
       const end = at + view.getUint32(at, true)
       const ranges = view.getUint32(at + 4, true) > 0 ? this.#expand(group, at, end) : NO_RANGES
       if (ranges === null) {
-        this.#landPending(group.subarray(at, end), number, sync)
-        unlanded = end
-      } else this.#append(group, at, end, { ranges, unlanded })
+        this.#writePending(group.subarray(at, end), number, sync)
+        unwritten = end
+      } else this.#append(group, at, end, { ranges, unwritten })
       at = end
     }
-    if (unlanded < group.length) this.#write(number - 1, sync)
+    if (unwritten < group.length) this.#write(number - 1, sync)
   }
 
   /** Executes a batch that a crash left pending. */
@@ -86,7 +86,7 @@ export class Lander {
     this.sync()
   }
 
-  /** Makes what has landed durable: a write of nothing new. */
+  /** Makes all earlier writes durable, by syncing a write that changes nothing. */
   sync() {
     binding.batch_del(this.#batch, PENDING_KEY, this.#own)
     this.#commit(true)
@@ -107,7 +107,7 @@ export class Lander {
   }
 
   /**
-   * The keys that each deleteRange of a batch meets in the database; null where one meets too many.
+   * Returns the stored keys that each deleteRange of a batch covers, or null if one covers too many.
    * @param {Uint8Array} group
    * @param {number} from
    * @param {number} to
@@ -146,13 +146,14 @@ export class Lander {
   }
 
   /**
+   * Adds one batch of the group to the native batch.
    * @param {Uint8Array} group
    * @param {number} from
    * @param {number} to
-   * @param {{ ranges: Uint8Array[][], unlanded: number }} context `unlanded`: where in the group begins what is in the
-   *   batch and not in the database
+   * @param {{ ranges: Uint8Array[][], unwritten: number }} context `unwritten` is the offset in the group of the first
+   *   batch that is not yet in the database
    */
-  #append(group, from, to, { ranges, unlanded }) {
+  #append(group, from, to, { ranges, unwritten }) {
     const view = viewOf(group)
     let range = 0
     for (let at = from + BATCH_HEADER_BYTES; at < to; ) {
@@ -162,7 +163,7 @@ export class Lander {
       else if (type === DELETE) binding.batch_del(this.#batch, key, column)
       else {
         for (const met of /** @type {Uint8Array[]} */ (ranges[range++])) binding.batch_del(this.#batch, met, column)
-        for (const put of earlierPuts(group, unlanded, at, { family, key, value })) {
+        for (const put of earlierPuts(group, unwritten, at, { family, key, value })) {
           binding.batch_del(this.#batch, put, column)
         }
       }
@@ -171,12 +172,13 @@ export class Lander {
   }
 
   /**
-   * The batches before it in the group land in the same write as its record.
+   * Stores a batch as pending and executes it. Earlier batches of the group are written together with the pending
+   * record.
    * @param {Uint8Array} batch
    * @param {number} number
    * @param {boolean} sync
    */
-  #landPending(batch, number, sync) {
+  #writePending(batch, number, sync) {
     binding.batch_put(this.#batch, PENDING_KEY, batch, this.#own)
     this.#write(number, sync)
     this.#execute(batch)
@@ -204,7 +206,7 @@ export class Lander {
   }
 
   /**
-   * @param {number} number of the last batch in it
+   * @param {number} number the sequence number of the last batch in this write
    * @param {boolean} sync
    */
   #write(number, sync) {
@@ -212,7 +214,7 @@ export class Lander {
     this.#commit(sync)
   }
 
-  /** The thread that opened the database closes it. */
+  /** Does nothing, because the thread that opened the database closes it. */
   close() {}
 
   /** @param {boolean} sync */
@@ -235,10 +237,10 @@ export class Lander {
 const NO_RANGES = []
 
 /**
- * Keys within a range that earlier writes of the same group put.
+ * Yields the keys within a deleteRange that earlier writes of the same group have put.
  * @param {Uint8Array} group
- * @param {number} from where a batch begins
- * @param {number} to where the range's own write begins
+ * @param {number} from the offset of the first batch to search
+ * @param {number} to the offset of the deleteRange
  * @param {Pick<Write, 'family' | 'key' | 'value'>} range
  */
 function* earlierPuts(group, from, to, range) {

@@ -1,6 +1,9 @@
-/** What is used of `@nxtedition/rocksdb` 12.2.12 (RocksDB 9.7): the functions below its classes. All but two block. */
+/**
+ * The low-level functions that FlockMQ uses from `@nxtedition/rocksdb` 12.2.12 (RocksDB 9.7). All but open and close
+ * block.
+ */
 declare module 'rocksdb/binding.js' {
-  /** Pointers that belong to the native side. */
+  /** Opaque native pointers. */
   export interface Database {
     readonly database: unique symbol
   }
@@ -16,10 +19,10 @@ declare module 'rocksdb/binding.js' {
   export type Columns = Record<string, Column>
 
   export interface ColumnOptions {
-    /** Sets the shape of the tree too: see `tuning.ts`. */
+    /** This also determines the shape of the LSM tree: see `tuning.ts`. */
     compaction: 'level' | 'universal'
     memtableMemoryBudget: number
-    /** False: as the shape says, which is none for levels 0 and 1 and ZSTD below; true: with trained dictionaries. */
+    /** False uses the default: no compression in levels 0 and 1, and ZSTD below. True adds trained dictionaries. */
     compression: boolean
     cacheSize: number
     cacheIndexAndFilterBlocks: boolean
@@ -34,7 +37,7 @@ declare module 'rocksdb/binding.js' {
   }
   export interface IteratorOptions {
     column: Column
-    /** Without these two the binding reads what is on the stack. */
+    /** Both encodings are required, or the binding reads uninitialized stack memory. */
     keyEncoding: 'buffer'
     valueEncoding: 'buffer'
     gte?: Uint8Array
@@ -46,10 +49,12 @@ declare module 'rocksdb/binding.js' {
   }
 
   const binding: {
-    /** A new database at a path, or the one of another thread by its handle: that thread closes it. */
+    /**
+     * Creates a database object for a path, or attaches to another thread's by its handle. Only that thread closes it.
+     */
     db_init(pathOrHandle: string | bigint): Database
     db_get_handle(database: Database): bigint
-    /** Calls back, unless the database is open already: then it answers at once. */
+    /** Calls `done`, unless the database is already open, in which case it returns the columns directly. */
     db_open(
       database: Database,
       options: OpenOptions | Record<string, never>,
@@ -61,13 +66,13 @@ declare module 'rocksdb/binding.js' {
       keys: readonly Uint8Array[],
       options: { column: Column; valueEncoding: 'buffer' },
     ): (Uint8Array | undefined)[]
-    /** Deletes [gte, lt) with one range tombstone, as a write of its own, not synced. */
+    /** Deletes [gte, lt) with one range tombstone, as a separate unsynced write. */
     db_clear(database: Database, options: { column: Column; gte: Uint8Array; lt: Uint8Array }): void
     db_get_property(database: Database, name: string): string
-    /** Stands on the first key, or with `reverse` on the last one. */
+    /** The iterator starts at the first key, or at the last one with `reverse`. */
     iterator_init(database: Database, options: IteratorOptions): NativeIterator
     iterator_seek(iterator: NativeIterator, key: Uint8Array): void
-    /** Up to `count` rows, key and value in turn. */
+    /** Returns up to `count` rows, as alternating keys and values. */
     iterator_nextv_sync(iterator: NativeIterator, count: number): { rows: Uint8Array[]; finished: boolean }
     iterator_close(iterator: NativeIterator): void
     batch_init(): NativeBatch

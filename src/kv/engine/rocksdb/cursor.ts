@@ -6,27 +6,27 @@ import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 
 const NOTHING = new Uint8Array(0)
-/** Rows read ahead: few at first, since most cursors look at few. */
+/** Read-ahead in rows. It starts small, because most cursors read only a few. */
 const ROWS_FIRST = 2
 const ROWS_MAX = 128
 const READ_BYTES_MAX = 64 * 1024
-/** Sorts behind all keys that are shorter. */
+/** A key that sorts after all shorter keys. */
 const LATE_KEY = new Uint8Array(1024).fill(0xff)
 
-/** What a cursor needs of its engine. */
+/** The parts of the engine that a cursor uses. */
 export interface CursorSource {
   binding: typeof Binding
   database: Database
   column: Column
-  /** The value that a reference stands for; others as they are. */
+  /** Replaces a reference to a deduplicated value with that value. Other values are returned unchanged. */
   resolve(stored: Uint8Array): Uint8Array
 }
 
 /**
- * A RocksDB iterator, which is a snapshot: it pins the state of the moment it was made.
+ * A cursor over a RocksDB iterator, which pins a snapshot of the moment it was created.
  *
- * An iterator of the binding walks in one direction only. The way back is looked up with a second one, made when it is
- * first asked for: it sees a later state, so that it gives hints only, and the first iterator decides.
+ * The binding's iterators move in only one direction. A backward seek therefore opens a temporary reverse iterator.
+ * That one sees a later state, so its result is only a hint, which the main iterator verifies.
  */
 export class RocksCursor implements Cursor {
   readonly #source: CursorSource
@@ -34,7 +34,7 @@ export class RocksCursor implements Cursor {
   readonly #released: (cursor: RocksCursor) => void
   #iterator: NativeIterator | null
   #rows: Uint8Array[] = []
-  /** Place of the current key in the rows; the value follows. */
+  /** The index of the current key in `#rows`. Its value is the next element. */
   #at = 0
   #finished = false
   #rowsNext = ROWS_FIRST
@@ -60,26 +60,26 @@ export class RocksCursor implements Cursor {
   }
 
   seek(key: Uint8Array): boolean {
-    assert(this.#state !== 'closed', 'A cursor was used after its close')
+    assert(this.#state !== 'closed', 'A cursor was used after it was closed')
     return this.#seek(laterStart(this.#bounds.start, key)!)
   }
 
   seekBefore(key?: Uint8Array): boolean {
-    assert(this.#state !== 'closed', 'A cursor was used after its close')
+    assert(this.#state !== 'closed', 'A cursor was used after it was closed')
     const { start, end } = this.#bounds
     const before = earlierEnd(end, key)
     if (this.#iterator === null || (start !== undefined && before !== undefined && compareBytes(start, before) >= 0)) {
-      return this.#lose()
+      return this.#invalidate()
     }
     if (before === undefined) {
-      // Behind all keys: walk to the last one of those that are longer still, if there are any.
+      // Seek to the very last key. Any keys at or after LATE_KEY are scanned forward.
       return this.#seek(LATE_KEY) ? this.#walkTo(undefined) : this.#seekBefore(LATE_KEY)
     }
     return this.#seekBefore(before)
   }
 
   next(): boolean {
-    assert(this.#state !== 'closed', 'A cursor was used after its close')
+    assert(this.#state !== 'closed', 'A cursor was used after it was closed')
     if (this.#state === 'fresh') return this.#fill()
     if (this.#state === 'off') return false
     this.#at += 2
@@ -96,14 +96,14 @@ export class RocksCursor implements Cursor {
   }
 
   #seek(key: Uint8Array): boolean {
-    if (this.#iterator === null) return this.#lose()
+    if (this.#iterator === null) return this.#invalidate()
     this.#source.binding.iterator_seek(this.#iterator, key)
     this.#finished = false
     this.#rowsNext = ROWS_FIRST
     return this.#fill()
   }
 
-  /** To the last key of this state before `key`. */
+  /** Moves to the last key before `key` in this cursor's snapshot. */
   #seekBefore(key: Uint8Array): boolean {
     const { binding, database, column } = this.#source
     const lower = this.#bounds.start === undefined ? {} : { start: this.#bounds.start }
@@ -113,10 +113,10 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // Of keys written since nothing is here; keys deleted since are, between the hint and `key`.
+        // The snapshot lacks keys written since, and may have keys deleted since between the hint and `key`.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
-        if (hint === undefined || finished) return this.#lose()
+        if (hint === undefined || finished) return this.#invalidate()
       }
     } catch (cause) {
       throw readFailed(cause)
@@ -125,7 +125,7 @@ export class RocksCursor implements Cursor {
     }
   }
 
-  /** From a key before `key` on to the last one; undefined = to the last of all. */
+  /** Scans forward to the last key before `key`, or to the very last key if `key` is undefined. */
   #walkTo(key: Uint8Array | undefined): boolean {
     let last: Uint8Array
     do last = this.key
@@ -134,7 +134,7 @@ export class RocksCursor implements Cursor {
   }
 
   #fill(): boolean {
-    if (this.#iterator === null || this.#finished) return this.#lose()
+    if (this.#iterator === null || this.#finished) return this.#invalidate()
     try {
       const { rows, finished } = this.#source.binding.iterator_nextv_sync(this.#iterator, this.#rowsNext)
       this.#rows = rows
@@ -144,12 +144,12 @@ export class RocksCursor implements Cursor {
     }
     this.#rowsNext = Math.min(ROWS_MAX, this.#rowsNext * 4)
     this.#at = 0
-    if (this.#rows.length === 0) return this.#lose()
+    if (this.#rows.length === 0) return this.#invalidate()
     this.#state = 'on'
     return true
   }
 
-  #lose(): boolean {
+  #invalidate(): boolean {
     this.#state = 'off'
     return false
   }

@@ -1,7 +1,10 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 
-/** Opens the database at `path`, or creates it. Replays the log, which RocksDB cuts in silence where it is damaged. */
+/**
+ * Opens or creates the database at `path`. RocksDB replays the write-ahead log and silently truncates it at any
+ * corruption.
+ */
 export function openDatabase(
   binding: typeof Binding,
   path: string,
@@ -13,7 +16,7 @@ export function openDatabase(
   })
 }
 
-/** Writes the log out, then lets go of the lock. No iterator and no other thread may use the database any more. */
+/** Flushes the write-ahead log and releases the lock. No iterator or other thread may use the database afterwards. */
 export function closeDatabase(binding: typeof Binding, database: Database): Promise<void> {
   return new Promise((resolve, reject) => {
     binding.db_close(database, (error) => (error ? reject(error) : resolve()))

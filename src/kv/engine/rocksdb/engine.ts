@@ -33,36 +33,37 @@ import { SharedSweep } from './value-gc.ts'
 import { Writeback } from './writeback.ts'
 
 export interface RocksOptions {
-  /** Folder of the database and its side file; made where it is missing. One process at a time. */
+  /** The directory of the database and its durable marker, created if missing. Only one process can open it. */
   path: string
   tuning?: TuningOptions
-  /** Opens a database that has lost durable batches all the same: see {@link RocksEngine.lost}. Default false. */
+  /** Opens the database even if it has lost durable batches: see {@link RocksEngine.lost}. Default false. */
   acceptLoss?: boolean
-  /** The disk failed: what is on it is unknown, so the process must end. Called once. */
+  /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: (error: Error) => void
   /** A write that takes longer is reported by {@link RocksEngine.health}. Default 10,000 ms. */
   hangMs?: number
   clock?: Clock
-  /** Unused bytes of shared values at which they are swept up. Default 64 MiB. */
+  /** The bytes of possibly unused shared values that trigger a garbage collection. Default 64 MiB. */
   sharedSlackBytes?: number
-  /** Bytes of a family's files from which on scans are prefetched: less is in the system's cache, or soon. Default 256 MiB. */
+  /**
+   * Scans are prefetched only if a family's files exceed this size, because smaller ones fit in the page cache. Default
+   * 256 MiB.
+   */
   prefetchFromBytes?: number
 }
 
 /** Defaults of the options. */
 const READ_CACHE_BYTES = 32 * 1024 * 1024
 const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
-/** Values that several keys share, kept for the next of the keys. */
+/** The size of the cache of deduplicated values. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
-/** Longest sleep of a reader while a batch lands in steps; it looks again then. */
+/** How long a reader blocks before it checks again whether a multi-step batch has finished. */
 const STEP_WAIT_MS = 1_000
 
-/**
- * The engine of a node with a disk: one RocksDB, a thread that writes, reads on the caller's thread.
- */
+/** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
 export class RocksEngine implements Engine {
   readonly persistent = true
-  /** How many durable batches were lost before this start; 0 unless the loss was accepted. */
+  /** The number of durable batches found to be lost at startup. It is 0 unless `acceptLoss` is set. */
   readonly lost: number
   readonly #binding: typeof Binding
   readonly #database: Database
@@ -73,7 +74,7 @@ export class RocksEngine implements Engine {
   readonly #usage: Usage
   readonly #cache: ReadCache
   readonly #commit: GroupCommit
-  /** Values that several keys share, read lately: they never change. */
+  /** Recently read deduplicated values. They are immutable, so this cache needs no invalidation. */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
   readonly #sweep: SharedSweep
   readonly #writeback: Writeback
@@ -81,7 +82,7 @@ export class RocksEngine implements Engine {
   readonly #prefetchFromBytes: number
   readonly #cursors = new Set<RocksCursor>()
   #closing: Promise<void> | null = null
-  /** The database is closed, or about to be: a read would end the process. */
+  /** True once the database is closing or closed. A native read would then crash the process. */
   #released = false
 
   private constructor(parts: Parts) {
@@ -128,7 +129,7 @@ export class RocksEngine implements Engine {
     this.lost = parts.opened.lost
   }
 
-  /** Opens the database, or creates it. Rejects with STORAGE_FAILED, naming the reason, where it may not be served. */
+  /** Opens or creates the database. Rejects with STORAGE_FAILED and the reason if it cannot be used. */
   static async open(options: RocksOptions): Promise<RocksEngine> {
     const { path, tuning = {}, acceptLoss = false } = options
     const binding = await loadBinding()
@@ -176,7 +177,7 @@ export class RocksEngine implements Engine {
       resolve: this.#resolve,
     }
     const released = (cursor: RocksCursor) => void this.#cursors.delete(cursor)
-    const cursor = this.#readWhole(() => new RocksCursor(source, bounds, released))
+    const cursor = this.#readConsistent(() => new RocksCursor(source, bounds, released))
     this.#cursors.add(cursor)
     return cursor
   }
@@ -191,8 +192,8 @@ export class RocksEngine implements Engine {
   }
 
   /**
-   * Runs `work` when no batch is under way: all that it reads, and all cursors that it opens, belong to one state, that
-   * of batch {@link landed}. It must not wait for anything.
+   * Runs `work` while no batch is in flight, so that all its reads and cursors see the state of batch {@link landed}.
+   * `work` must be synchronous.
    */
   between<Result>(work: () => Result): Promise<Result> {
     return this.#commit.between(work)
@@ -202,12 +203,12 @@ export class RocksEngine implements Engine {
     return this.#commit.durable
   }
 
-  /** Values that several keys share: bytes in the database, and whether those that are not needed are looked for. */
+  /** Returns the size of the deduplicated values, and whether a garbage collection is running. */
   shared(): { bytes: number; sweeping: boolean } {
     return { bytes: this.#sweep.bytes, sweeping: this.#sweep.running }
   }
 
-  /** Number of the last batch that reads see. */
+  /** The sequence number of the last readable batch. */
   landed(): number {
     return this.#commit.landed
   }
@@ -222,7 +223,7 @@ export class RocksEngine implements Engine {
     return this.#usage.bytes(family)
   }
 
-  /** What keeps writes from being done. */
+  /** Returns the problems that currently block writes. */
   health(): HealthReason[] {
     return this.#commit.health()
   }
@@ -246,7 +247,7 @@ export class RocksEngine implements Engine {
 
   #getStored(family: Family, key: Uint8Array): Uint8Array | undefined {
     const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
-    return this.#readWhole(() => {
+    return this.#readConsistent(() => {
       try {
         const stored = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
         return stored === undefined ? undefined : this.#resolve(stored)
@@ -264,19 +265,22 @@ export class RocksEngine implements Engine {
     if (known !== undefined) return known
     const options = { column: this.#columns[OWN_FAMILY]!, valueEncoding: 'buffer' } as const
     const value = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
-    if (value === undefined) throw readFailed(new Error('a value that several keys share is missing'))
+    if (value === undefined) throw readFailed(new Error('a deduplicated value is missing'))
     this.#sharedValues.keep(key, value)
     return value
   }
 
-  /** Tells whether the cursors that are open now are closed. */
+  /** Returns a function that is true once all cursors that are open now have been closed. */
   #openCursors(): () => boolean {
     const open = [...this.#cursors]
     return () => open.every((cursor) => !this.#cursors.has(cursor))
   }
 
-  /** Reads when no batch lands in steps, and reads again where one did meanwhile. */
-  #readWhole<Result>(read: () => Result): Result {
+  /**
+   * Runs a read under a seqlock: it waits while a multi-step batch is being written, and retries if one overlapped the
+   * read.
+   */
+  #readConsistent<Result>(read: () => Result): Result {
     if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the engine is closed')
     for (;;) {
       const version = Atomics.load(this.#shared, STATE_VERSION)
@@ -308,9 +312,9 @@ interface Parts {
 
 function watchFiles(path: string, clock: Clock): DiskWatch<Record<string, FamilyFiles>> {
   const manifest = new Manifest(join(path, 'rocksdb'))
-  const see = async () => {
+  const readFiles = async () => {
     await manifest.refresh()
     return manifest.families() ?? {}
   }
-  return new DiskWatch(path, clock, see, {})
+  return new DiskWatch(path, clock, readFiles, {})
 }

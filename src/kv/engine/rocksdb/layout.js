@@ -1,10 +1,12 @@
 // @ts-check
-/** What RocksDB's engine and its storage worker share, beside the bytes of `disk/layout.js`. */
+/** Constants shared by the RocksDB engine and its storage worker, in addition to those in `disk/layout.js`. */
 
-/** Column family of the engine's own keys: RocksDB wants one of this name. */
+/** The column family of the engine's internal keys. RocksDB requires one with this name. */
 export const OWN_FAMILY = 'default'
-/** A batch with a large deleteRange that is not executed to its end yet. */
+/** The key that holds a batch with a large deleteRange until it is fully executed. */
 export const PENDING_KEY = Buffer.from('pending')
 
-/** Place in the shared state: odd while a batch lands in several steps, so that readers wait. */
+/**
+ * The index of a counter in shared memory. It is odd while a batch is written in several steps, and readers then wait.
+ */
 export const STATE_VERSION = 0

@@ -1,22 +1,22 @@
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 
-/** Files of one column family: bytes in all, and by level. */
+/** The total size of one column family's SST files, and the part that is in level 0. */
 export interface FamilyFiles {
   bytes: number
-  /** Files of level 0 wait to be compacted: RocksDB slows writes down at 20 and stops them at 36. */
+  /** Level 0 files await compaction. RocksDB slows writes at 20 files and stops them at 36. */
   level0Files: number
   level0Bytes: number
 }
 
 const BLOCK_BYTES = 32 * 1024
 const HEADER_BYTES = 7
-/** Types of a piece of a record. */
+/** The fragment types of a log record. */
 const FULL = 1
 const LAST = 4
-/** Read at once. */
+/** The maximum size of one read. */
 const READ_BYTES = 1024 * 1024
-/** Tags of a version edit that are needed here or differ in shape; source: RocksDB 9.7, db/version_edit.h. */
+/** The version edit tags that are used here or have a special encoding. Source: RocksDB 9.7, db/version_edit.h. */
 const TAG = {
   comparator: 1,
   compactCursor: 5,
@@ -28,7 +28,7 @@ const TAG = {
   familyDrop: 202,
   maxFamily: 203,
   atomicGroup: 300,
-  /** Whatever has this bit is length-prefixed and may be skipped. */
+  /** A tag with this bit has a length-prefixed value and may be skipped. */
   ignorable: 8192,
 } as const
 /** Ends the custom fields of a new file. */
@@ -40,15 +40,15 @@ interface File {
 }
 
 /**
- * Reads RocksDB's MANIFEST, the journal of which files each column family has at which level: the binding tells
- * properties of the default family only.
+ * Reads RocksDB's MANIFEST, the journal of which SST files each column family has at each level. This is needed because
+ * the binding exposes properties only for the default family.
  *
- * Only read, and read again from where the last time ended; a format that is not understood gives nothing.
+ * It reads incrementally and never writes. If the format is not understood, it reports nothing.
  */
 export class Manifest {
   readonly #folder: string
   #name = ''
-  /** Everything before is read; the beginning of a record. */
+  /** The offset of the first unread record. */
   #offset = 0
   #names = new Map<number, string>()
   #files = new Map<number, Map<number, File>>()
@@ -58,7 +58,7 @@ export class Manifest {
     this.#folder = folder
   }
 
-  /** Reads what is new. */
+  /** Reads the records appended since the last call. */
   async refresh(): Promise<void> {
     const name = (await readFile(join(this.#folder, 'CURRENT'), 'utf8')).trim()
     if (name !== this.#name) this.#restart(name)
@@ -76,7 +76,7 @@ export class Manifest {
     }
   }
 
-  /** Files by column family; null where the format is not understood. */
+  /** Returns the file statistics by column family, or null if the format is not understood. */
   families(): Record<string, FamilyFiles> | null {
     if (this.#broken) return null
     const families: Record<string, FamilyFiles> = {}
@@ -101,7 +101,9 @@ export class Manifest {
     this.#files = new Map()
   }
 
-  /** Takes the whole records in `bytes`, which begin at the offset; returns how many bytes they are. */
+  /**
+   * Applies the complete records in `bytes`, which start at the current offset. Returns the number of bytes consumed.
+   */
   #take(bytes: Buffer): number {
     let taken = 0
     let at = 0
@@ -148,7 +150,7 @@ interface Edit {
   added: [number, File][]
 }
 
-/** One edit; null where a tag is unknown. */
+/** Parses one version edit. Returns null if it has an unknown tag. */
 function readEdit(record: Buffer): Edit | null {
   const reader = new EditReader(record)
   const edit: Edit = { family: 0, name: null, deleted: [], added: [] }
@@ -195,7 +197,7 @@ class EditReader {
     return this.#at >= this.#bytes.length
   }
 
-  /** Exact up to 2^53: beyond are only the sequence numbers of files that nobody needs here. */
+  /** Exact up to 2^53. Only sequence numbers can be larger, and they are not used here. */
   varint(): number {
     let value = 0
     let factor = 1

@@ -2,24 +2,24 @@ import { readFileSync } from 'node:fs'
 import type Binding from 'rocksdb/binding.js'
 import { BrokerError } from '../../../base/errors.ts'
 
-/** What the compiler may have used: the binary is built for AMD's Zen and later (`-march=znver1`). */
+/** The CPU features that the binary may use, because it is built for AMD Zen and later (`-march=znver1`). */
 const FLAGS = ['avx2', 'bmi2', 'fma', 'movbe']
 
 export interface Platform {
   name: string
   arch: string
-  /** Flags of the processor; undefined where they are not known. */
+  /** The CPU's feature flags; undefined if unknown. */
   flags: readonly string[] | undefined
-  /** Such as `2.36`; null without glibc; undefined: not looked at, which takes long. */
+  /** The glibc version, such as `2.36`. Null without glibc, and undefined if it was not checked, which is slow. */
   glibc?: string | null
   /** The error of a failed attempt to load the binary. */
   loadError?: string
 }
 
 /**
- * Loads RocksDB, or says what this machine lacks for it.
+ * Loads RocksDB, or throws STORAGE_FAILED with what this machine lacks.
  *
- * The processor is looked at first: where it lacks an instruction, the binary ends the process without a word.
+ * The CPU is checked first, because on a missing instruction the binary kills the process without any message.
  */
 export async function loadBinding(): Promise<typeof Binding> {
   const { platform: name, arch } = process
@@ -35,7 +35,7 @@ export async function loadBinding(): Promise<typeof Binding> {
   }
 }
 
-/** One sentence that says why RocksDB does not run here; null where it does. */
+/** Returns one sentence on why RocksDB does not run on this machine, or null if it does. */
 export async function whyUnsupported(): Promise<string | null> {
   try {
     await loadBinding()
@@ -45,11 +45,11 @@ export async function whyUnsupported(): Promise<string | null> {
   }
 }
 
-/** What keeps the prebuilt binary from running, as the end of a sentence; null where nothing does. */
+/** Returns why the prebuilt binary cannot run on a platform, to follow "Cannot use RocksDB: ", or null if it can. */
 export function whatLacks({ name, arch, glibc, flags, loadError = '' }: Platform): string | null {
   const target = `${name}-${arch}`
   if (target === 'darwin-arm64') return null
-  if (target !== 'linux-x64') return `there is no binary of it for ${target}`
+  if (target !== 'linux-x64') return `there is no prebuilt binary for ${target}`
   const missing = FLAGS.filter((flag) => flags !== undefined && !flags.includes(flag))
   if (missing.length > 0) return `its binary needs a processor with ${missing.join(', ')}`
   if (glibc === null) return 'its binary for Linux needs glibc, and this system has another C library'

@@ -4,7 +4,7 @@ import binding from 'rocksdb/binding.js'
 
 /** @typedef {import('../engine.ts').Scan & { family: string }} Request */
 
-/** The longest step of `cursor.ts`, which may read that much beyond what it is asked for. */
+/** The largest read-ahead of `cursor.ts`. A cursor may read this much beyond the requested keys. */
 const STEP_ROWS = 128
 const STEP_BYTES = 64 * 1024
 
@@ -12,7 +12,7 @@ const database = binding.db_init(workerData.handle)
 const columns = /** @type {import('rocksdb/binding.js').Columns} */ (binding.db_open(database, {}, () => {}))
 
 /**
- * Walks over the keys, so that their blocks are in the cache.
+ * Iterates over the keys, which loads their blocks into the cache.
  * @param {Request} request
  */
 function walk({ family, start, end, keysMax, bytesMax }) {
@@ -33,13 +33,13 @@ function walk({ family, start, end, keysMax, bytesMax }) {
   }
 }
 
-// One message back for each request, in their order; null ends the thread.
+// Each request gets one reply, in order. A null request ends the thread.
 parentPort?.on('message', (/** @type {Request | null} */ request) => {
   if (request === null) return parentPort?.close()
   try {
     walk(request)
   } catch {
-    // The read that follows meets the same damage, and tells of it.
+    // The real read that follows hits the same error and reports it.
   }
   parentPort?.postMessage(null)
 })

@@ -2,14 +2,15 @@ import { Worker } from 'node:worker_threads'
 import { Fifo } from '../../../base/fifo.ts'
 import type { Family, Scan } from '../engine.ts'
 
-/** Scans that wait: those beyond are not prefetched. */
+/** Maximum number of queued scans. Further ones are not prefetched. */
 const WAITING_MAX = 4_096
 
 /**
- * A thread that waits for the disk in place of the event loop. It begins with the first scan.
+ * Warms RocksDB's block cache on a worker thread, so that the event loop does not block on disk reads. The thread
+ * starts with the first scan.
  *
- * Without it, sessions that came back to 10 GB of queues blocked the loop for two thirds of its time (bench: `long`). It only warms
- * caches: where it fails, reads go on without it.
+ * Without it, sessions resuming 10 GB of queued messages blocked the event loop two thirds of the time (benchmark:
+ * `long`). If it fails, reads continue without it.
  */
 export class Prefetcher {
   readonly #handle: bigint
@@ -18,21 +19,21 @@ export class Prefetcher {
   #exited: Promise<void> = Promise.resolve()
   #ended = false
 
-  /** @param handle of the open database */
+  /** @param handle the handle of the open database */
   constructor(handle: bigint) {
     this.#handle = handle
   }
 
-  /** Never rejects. Null: it is not done. */
+  /** Prefetches a scan. Never rejects. Returns null if the scan is skipped. */
   prefetch(family: Family, scan: Scan): Promise<void> | null {
     if (this.#ended || this.#waiting.length >= WAITING_MAX) return null
     this.#worker ??= this.#start()
-    // A view would take all of its memory along.
+    // Copy the keys, because posting a view would clone its whole underlying buffer.
     this.#worker.postMessage({ ...scan, family, start: new Uint8Array(scan.start), end: new Uint8Array(scan.end) })
     return new Promise((resolve) => this.#waiting.push(resolve))
   }
 
-  /** Resolves when the database is used no more. */
+  /** Resolves when the thread no longer uses the database. */
   close(): Promise<void> {
     this.#ended = true
     this.#worker?.postMessage(null)
@@ -43,7 +44,9 @@ export class Prefetcher {
     const workerData = { handle: this.#handle }
     const worker = new Worker(new URL('./prefetch-worker.js', import.meta.url), { name: 'prefetch', workerData })
     worker.on('message', () => this.#waiting.shift()!())
-    worker.on('error', (error) => process.emitWarning(`Queues are read without prefetching: ${error.message}`))
+    worker.on('error', (error) =>
+      process.emitWarning(`Prefetch thread failed, so queues are read without prefetching: ${error.message}`),
+    )
     this.#exited = new Promise((resolve) => {
       worker.on('exit', () => {
         this.#ended = true

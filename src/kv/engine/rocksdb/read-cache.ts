@@ -2,36 +2,40 @@ import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/slab.ts'
 import { equalKeys, hashOfKey, within } from '../bytes.ts'
 import type { Batch, Family, Write } from '../engine.ts'
 
-// Hot: RocksDB answers a get in 7 to 12 us, this in 0.3; each write of a cached family costs 0.3 (bench/micro/rocksdb.ts).
+// Hot path: a RocksDB get takes 7 to 12 us and a cache hit 0.3 us. The cache adds 0.3 us to each write of a cached
+// family (bench/micro/rocksdb.ts).
 
-/** Parts of the bytes. A log is written, and read only after a restart. */
+/** Each family's share of the cache. The Raft log has none, because it is read only after a restart. */
 const SHARES: [Family, number][] = [
   ['inbox', 0.5],
   ['retain', 0.25],
   ['dist', 0.15],
   ['meta', 0.1],
 ]
-/** Bytes of an entry beside its name and value, about. */
+/** The approximate overhead of an entry, in addition to its key and value. */
 const ENTRY_BYTES = 320
-/** Places for what is under way. */
+/** The size of the hash table that marks keys with a write in flight. */
 const TOUCHED = 16_384
-/** Entries older than so many deleteRanges are looked up again. */
+/** The number of recent deleteRanges that are remembered. An entry older than those is treated as a miss. */
 const RANGES_MAX = 64
-/** A long value that is a smaller part of its memory is copied, so that it does not hold on to the rest. */
+/**
+ * A large value is copied if its underlying buffer has more unused bytes than this, so that it does not pin that
+ * buffer.
+ */
 const SPARE_BYTES_MAX = 1024
 
 interface Entry {
   key: Uint8Array
-  /** Undefined: there is no such key. */
+  /** Undefined if the key does not exist. */
   value: Uint8Array | undefined
-  /** Number of the last deleteRange that it is known to have survived. */
+  /** The sequence number of the last deleteRange that this entry is known to have survived. */
   range: number
-  /** A batch that changes it is under way: to what. */
+  /** True while a batch that changes this key is in flight. `next` is then its new value. */
   changing: boolean
   next: Uint8Array | undefined
 }
 
-/** Bounded memory of what was read lately, missing keys too, of all families but the log's. */
+/** A bounded cache of recently read keys, including missing ones. It covers the families listed in {@link SHARES}. */
 export class ReadCache {
   readonly #families = new Map<Family, FamilyCache>()
 
@@ -39,50 +43,54 @@ export class ReadCache {
     for (const [family, share] of SHARES) this.#families.set(family, new FamilyCache(bytesMax * share))
   }
 
-  /** The cache of a family; undefined where it has none. */
+  /** Returns a family's cache, or undefined if that family is not cached. */
   of(family: Family): FamilyCache | undefined {
     return this.#families.get(family)
   }
 
-  /** These batches are about to land: until they have, nobody knows which value of their keys a read finds. */
+  /** Call this before batches are written. Until the write completes, their keys bypass the cache. */
   begin(batches: readonly Batch[]): void {
     for (const { writes } of batches) {
       for (const { family, write } of writes) this.#families.get(family)?.begin(write)
     }
   }
 
-  /** What has begun is landed. */
+  /** Call this when the batches passed to {@link begin} have been written. */
   landed(): void {
     for (const family of this.#families.values()) family.landed()
   }
 }
 
 /**
- * Two generations: what is asked for again moves to the young one; when that is full, the old one goes.
+ * The read cache of one family, with two generations. A hit moves an entry to the young generation. When that is full,
+ * the old generation is dropped and the young one replaces it.
  *
- * Keys are found by a hash of theirs, without a string; where two have the same one, one of them is read again. Entries
- * change in place: a map whose entries come and go leaves tables to the old generation of the heap, and what those still
- * point to is copied by the garbage collector for nothing.
+ * Entries are looked up by a hash of the key, which avoids creating a string. A collision causes a miss. Entries are
+ * updated in place, because a Map with many inserts and deletes leaves discarded tables in V8's old generation, and the
+ * garbage collector then needlessly copies whatever they point to.
  */
 export class FamilyCache {
   readonly #bytesMax: number
   #young = new Map<number, Entry>()
   #old = new Map<number, Entry>()
-  /** All that was kept since the young generation began, also what was replaced: it stays in its slab. */
+  /** Bytes added since the young generation began. Replaced values still count, because they stay in the slab. */
   #youngBytes = 0
   readonly #slab = new Slab()
-  /** The last deleteRanges; the newest at the end has the number {@link #range}. */
+  /** The most recent deleteRanges, oldest first. The last one has the sequence number {@link #range}. */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
-  /** Entries that change with the batches under way. */
+  /** The entries that the batches in flight will change. */
   #changing: Entry[] = []
-  /** Among the writes under way: their order matters then, and nothing of them is kept. */
+  /**
+   * The deleteRanges in flight. If there are any, write order matters, so changed entries are dropped instead of
+   * updated.
+   */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
-  /** By hash of a key: {@link #turn} where a write under way may be to it. */
+  /** Indexed by key hash. A slot equals {@link #turn} if a write in flight may affect a key with that hash. */
   readonly #touched = new Uint32Array(TOUCHED)
   #turn = 1
 
-  /** `bytesMax` is for both generations. */
+  /** @param bytesMax the limit for both generations together */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
   }
@@ -91,7 +99,7 @@ export class FamilyCache {
     return this.#young.size + this.#old.size
   }
 
-  /** What is known of a key; undefined = nothing. */
+  /** Returns the cached entry, or undefined on a miss. */
   find(key: Uint8Array): { readonly value: Uint8Array | undefined } | undefined {
     const hash = hashOfKey(key)
     const entry = this.#get(hash, key)
@@ -102,11 +110,11 @@ export class FamilyCache {
       entry.range = this.#range
       return entry
     }
-    this.#forget(hash, entry)
+    this.#evict(hash, entry)
     return undefined
   }
 
-  /** What a read has found, unless it may change at this very moment. */
+  /** Caches the result of a read, unless a write in flight may change that key. */
   keep(key: Uint8Array, value: Uint8Array | undefined): void {
     const hash = hashOfKey(key)
     if (this.#touched[hash % TOUCHED] === this.#turn) return
@@ -138,10 +146,10 @@ export class FamilyCache {
         entry.value = entry.next && this.#own(entry.next)
         entry.range = this.#range
         entry.changing = false
-      } else this.#forget(hashOfKey(entry.key), entry)
+      } else this.#evict(hashOfKey(entry.key), entry)
       entry.next = undefined
     }
-    this.#age()
+    this.#rotate()
     this.#changing.length = 0
     this.#changingRanges.length = 0
     this.#turn = this.#turn === 0xffff_ffff ? 1 : this.#turn + 1
@@ -162,31 +170,31 @@ export class FamilyCache {
     this.#enter(hash, { key, value, range: this.#range, changing: false, next: undefined })
   }
 
-  /** Into the young generation, with its bytes: else it would hold on to a slab of an older one. */
+  /** Moves an entry to the young generation. Its bytes are copied, or they would pin an older generation's slab. */
   #enter(hash: number, entry: Entry): void {
     entry.key = this.#own(entry.key)
     entry.value &&= this.#own(entry.value)
     this.#youngBytes += ENTRY_BYTES
     this.#young.set(hash, entry)
-    this.#age()
+    this.#rotate()
   }
 
-  /** Bytes that are counted, and hold on to nothing that is not. */
+  /** Accounts for `bytes`, and copies them if they would pin a larger buffer. */
   #own(bytes: Uint8Array): Uint8Array {
     this.#youngBytes += bytes.length
     const isWhole = bytes.length > SLAB_PART_BYTES_MAX && bytes.buffer.byteLength - bytes.length <= SPARE_BYTES_MAX
     return isWhole ? bytes : this.#slab.copy(bytes)
   }
 
-  /** The old generation goes when the young one is full. */
-  #age(): void {
+  /** Rotates the generations if the young one is full. */
+  #rotate(): void {
     if (this.#youngBytes < this.#bytesMax / 2) return
     this.#old = this.#young
     this.#young = new Map()
     this.#youngBytes = 0
   }
 
-  #forget(hash: number, entry: Entry): void {
+  #evict(hash: number, entry: Entry): void {
     if (this.#young.get(hash) === entry) this.#young.delete(hash)
     else if (this.#old.get(hash) === entry) this.#old.delete(hash)
   }

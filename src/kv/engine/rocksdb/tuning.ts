@@ -5,32 +5,37 @@ import { OWN_FAMILY } from './layout.js'
 
 export interface TuningOptions {
   /**
-   * Most bytes of all memtables together, 4 MiB to 1 GiB; the write-ahead log grows to four times of it,
-   * and by what is written during a flush: 228 MiB were seen at the default. Default 52 MiB; what is beyond goes to the queues.
+   * Maximum total size of all memtables, from 4 MiB to 1 GiB. The default is 52 MiB, and anything beyond that goes to
+   * the `inbox` family. The write-ahead log grows to four times this size, plus what is written during a flush (228 MiB
+   * observed at the default).
    */
   memtableBytes?: number
-  /** Blocks of all families that are kept in memory, with their indexes and filters. Default 64 MiB. */
+  /** The block cache of all families, including indexes and filters. Default 64 MiB. */
   cacheBytes?: number
-  /** Values that were read lately, ready for the next read. Default 32 MiB. */
+  /** The cache of recently read values. Default 32 MiB. */
   readCacheBytes?: number
-  /** Background threads: one flushes, the others compact, so that long merges hold no short one up. Default 7. */
+  /**
+   * Background threads. One flushes and the others compact, so that long compactions do not delay short ones. Default
+   * 7.
+   */
   threads?: number
 }
 
 const MEBIBYTE = 1024 * 1024
 const MEMTABLE_BYTES = 52 * MEBIBYTE
 const BLOCK_BYTES = 8 * 1024
-/** Memtables of one family, full ones that wait for their flush included: fixed by the binding for this shape. */
+/** Memtables per family, including full ones that await a flush. The binding fixes this number. */
 const MEMTABLES = 6
-/** So many full ones are flushed together. */
+/** The number of full memtables that are flushed together. */
 const MEMTABLES_FLUSHED = 2
-/** The binding makes one memtable of a quarter of the family's budget. */
+/** The binding sizes each memtable at a quarter of the family's budget. */
 const MEMTABLES_PER_BUDGET = 4
 
 /**
- * Parts of memtables and cache. What is written much needs memtables, what is read at random needs cache. Queues are written
- * to at random places, and what a level holds grows with their memtables: so they cost less compaction. A log is flushed
- * when most of it is gone again. The own family takes one small key with every write, and is flushed once every few thousand.
+ * Each family's share of the memtables and the block cache. Heavy writes need memtables, and random reads need cache.
+ * Inboxes are written at random keys, and larger memtables reduce their compaction. The Raft log's share lets most
+ * entries be truncated before they are flushed. The engine's internal family gets one small key per write and is
+ * flushed once in a few thousand writes.
  */
 const SHARES: Record<Family | typeof OWN_FAMILY, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },
@@ -43,27 +48,28 @@ const SHARES: Record<Family | typeof OWN_FAMILY, { memtable: number; cache: numb
 }
 
 /**
- * Queues grow everywhere at once, so that each flush meets all of them. Levels stand still while they merge gigabytes; merging runs
- * of like size (universal) does not, and gives the space of drained queues back as soon. It may need the space of a family twice
- * for a while. The binding fixes the runs at four, so how often a message is written depends on the size of a flush alone: see
- * the sizing in deploy/README.md.
+ * The families that use universal compaction. Inboxes grow everywhere at once, so every flush overlaps all existing
+ * files, and leveled compaction stalls while it merges gigabytes. Universal compaction does not, and reclaims drained
+ * queues just as fast, but may temporarily need twice the family's space. The binding fixes the number of runs at four,
+ * so write amplification depends only on the flush size: see docs/deployment.md.
  *
- * The log of replicated ranges lives for some 16 MiB each. In levels it got as far as those that are compressed, shortly before
- * it was deleted: a seventh of the CPU of three stores (bench: `ranges throughput`).
+ * Each range keeps about 16 MiB of Raft log. With leveled compaction, entries reached the compressed levels just before
+ * being deleted, which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).
  */
 const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft'])
 
 /**
- * How RocksDB is opened. The binding leaves few choices: memtables of a quarter of `memtableMemoryBudget`, six of them at
- * most, levels compressed from the third on. It ignores a bound on the log, so that RocksDB's own rule holds, four times
- * all memtables of all families: this is what bounds the log under 256 MiB by default.
+ * Returns the options for opening RocksDB. The binding offers few choices: each memtable is a quarter of
+ * `memtableMemoryBudget`, there are at most six, and levels are compressed from the third on. It ignores any limit on
+ * the write-ahead log, so RocksDB's default of four times all memtables applies, which keeps the log under 256 MiB by
+ * default.
  *
- * The log is not compressed: with JSON payloads that halves its bytes for a tenth more CPU, with random ones it saves
- * nothing and costs two thirds more, and the time is the fdatasync's.
+ * The write-ahead log is not compressed. Compression halves it for JSON payloads at 10 % more CPU, but saves nothing
+ * for random payloads at two thirds more CPU, and write latency is dominated by the fdatasync anyway.
  */
 export function openOptions(options: TuningOptions): OpenOptions {
   const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = 7 } = options
-  assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 1024 * MEBIBYTE, 'Memtables are 4 MiB to 1 GiB')
+  assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 1024 * MEBIBYTE, 'memtableBytes must be from 4 MiB to 1 GiB')
   const columns: Record<string, ColumnOptions> = {}
   for (const [name, share] of Object.entries(SHARES)) {
     columns[name] = {
@@ -78,7 +84,7 @@ export function openOptions(options: TuningOptions): OpenOptions {
   return { ...columns[OWN_FAMILY]!, createIfMissing: true, walCompression: false, parallelism: threads, columns }
 }
 
-/** Bytes of a family that are flushed together: about as much is in memory only. */
+/** Returns the size of a family's flush, which is roughly how much of its data is not yet in SST files. */
 export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: Family): number {
   return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
 }

@@ -15,10 +15,10 @@ export interface UsageSource {
   cursor(family: Family): Cursor
 }
 
-/** How much each family holds, and whether the disk is behind. */
+/** Estimates the size of each family, and reports the compaction backlog. */
 export class Usage {
   readonly #source: UsageSource
-  /** Bytes written since the start, by place in FAMILIES. */
+  /** Bytes written since startup, by index in FAMILIES. */
   readonly #written = new Float64Array(FAMILIES.length)
 
   constructor(source: UsageSource) {
@@ -32,8 +32,8 @@ export class Usage {
   }
 
   /**
-   * Bytes of a family: exact where it is small, else those of its files, which are compressed below level 1, and what may
-   * be in memory yet. Costs up to 50 us.
+   * Returns a family's size, exactly if it is small. Otherwise it is the size of its SST files, which are compressed
+   * below level 1, plus an estimate of its memtables. Takes up to 50 us.
    */
   bytes(family: Family): number {
     const counted = countFirst(this.#source.cursor(family))
@@ -52,7 +52,7 @@ export class Usage {
     return pressure
   }
 
-  /** Whether RocksDB slows writes down, or stops them, until compaction has caught up. */
+  /** True if RocksDB is delaying or stopping writes until compaction catches up. */
   #isStalled(): boolean {
     const { binding, database } = this.#source
     const number = (name: string) => Number(binding.db_get_property(database, `rocksdb.${name}`))

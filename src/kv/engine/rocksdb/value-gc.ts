@@ -15,48 +15,52 @@ export interface SweepSource {
   binding: typeof Binding
   database: Database
   own: Column
-  /** Of a family, by place. */
+  /** Returns the column of the family with this index in FAMILIES. */
   column(place: number): Column
-  /** Deletes own keys; resolves when that has landed. */
+  /** Deletes internal keys. Resolves when the deletion is written. */
   remove(keys: readonly Uint8Array[]): Promise<void>
-  /** Marks the cursors that are open now; true once all marked ones are closed. */
+  /** Returns a function that is true once all cursors that are open now have been closed. */
   openCursors(): () => boolean
   clock: Clock
 }
 
-/** Bytes of shared values beyond twice those that were in use, at which it begins. */
+/** A collection starts when shared values exceed twice the size that was last in use, plus this many bytes. */
 const SLACK_BYTES = 64 * 1024 * 1024
-/** Rest between two slices, and how long one takes at most, in milliseconds: a tenth of a core, for minutes. */
+/**
+ * The pause between slices and the maximum length of a slice, in ms. A collection uses a tenth of a core and may take
+ * minutes.
+ */
 const REST_MS = 20
 const SLICE_MS = 2
 const ROWS = 256
 const READ_BYTES_MAX = 256 * 1024
-/** Ids of a page of marks. */
+/** The number of ids in one page of the mark bitmap. */
 const PAGE_IDS = 65_536
 
 type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 
 /**
- * Takes away shared values to which no key refers any more: marks what is referred to, family by family, then deletes
- * the rest, in slices between which everything goes on.
+ * A mark-and-sweep garbage collector for deduplicated values. It marks the references in each family, then deletes the
+ * unmarked values. It works in short slices, so other work continues.
  *
- * Only values that had landed when it began are judged. References to those come to no new keys, so that none is
- * missed; and what a cursor may still see is deleted when that cursor is closed. A crash leaves work for the next time.
+ * Only values written before the collection began are candidates. No new key can ever refer to those, so no reference
+ * is missed. Deletion waits until all cursors that might still see a value are closed. After a crash, the next
+ * collection starts over.
  */
 export class SharedSweep {
   readonly #source: SweepSource
   readonly #slackBytes: number
   readonly #places = new Set<number>()
   #phase: Phase = 'count'
-  /** Of all shared values, once they are counted, and of those in use after the last sweep. */
+  /** The size of all shared values, once counted, and of those that were in use after the last collection. */
   #bytes = 0
   #usedBytes = 0
-  #landedId: number
+  #writtenId: number
   #lastId: number
-  /** Where the next slice goes on. */
+  /** The key at which the next slice continues. */
   #from: Uint8Array = SHARED_PREFIX
   #countTo: number
-  #judgedTo = 0
+  #candidateIdMax = 0
   #left: number[] = []
   #marks = new Map<number, Uint8Array>()
   #cursorsClosed: () => boolean = () => true
@@ -67,13 +71,13 @@ export class SharedSweep {
     this.#source = source
     this.#slackBytes = slackBytes
     this.#lastId = this.#findLastId()
-    this.#landedId = this.#lastId
+    this.#writtenId = this.#lastId
     this.#countTo = this.#lastId
     if (this.#lastId === 0) this.#phase = 'idle'
-    else this.#later()
+    else this.#scheduleSlice()
   }
 
-  /** Bytes of shared values, also of those that a sweep would take away. */
+  /** The size of all shared values, including unreferenced ones. */
   get bytes(): number {
     return this.#bytes
   }
@@ -82,16 +86,16 @@ export class SharedSweep {
     return this.#phase !== 'idle'
   }
 
-  /** Id of a new value. */
+  /** Registers a new shared value and returns its id. */
   add(place: number, bytes: number): number {
     this.#places.add(place)
     this.#bytes += bytes
     return ++this.#lastId
   }
 
-  /** What has been added so far up to `id` is in the database. */
+  /** Records that all values up to `id` are written, and starts a collection if one is due. */
   landed(id: number): void {
-    this.#landedId = Math.max(this.#landedId, id)
+    this.#writtenId = Math.max(this.#writtenId, id)
     if (this.#phase === 'idle' && this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.#begin()
   }
 
@@ -102,14 +106,14 @@ export class SharedSweep {
 
   #begin(): void {
     this.#phase = 'mark'
-    this.#judgedTo = this.#landedId
+    this.#candidateIdMax = this.#writtenId
     this.#left = [...this.#places]
     this.#marks = new Map()
     this.#from = NOTHING
-    this.#later()
+    this.#scheduleSlice()
   }
 
-  #later(): void {
+  #scheduleSlice(): void {
     if (!this.#stopped) this.#stopTimer ??= this.#source.clock.after(REST_MS, () => this.#slice())
   }
 
@@ -120,7 +124,7 @@ export class SharedSweep {
     else if (this.#phase === 'mark') this.#mark()
     else if (this.#phase === 'wait' && this.#cursorsClosed()) this.#phase = 'remove'
     if (this.#phase === 'remove') this.#remove()
-    else if (this.#phase !== 'idle') this.#later()
+    else if (this.#phase !== 'idle') this.#scheduleSlice()
   }
 
   #count(): void {
@@ -132,7 +136,7 @@ export class SharedSweep {
     })
     if (!done) return
     this.#phase = 'idle'
-    this.landed(this.#landedId)
+    this.landed(this.#writtenId)
   }
 
   #mark(): void {
@@ -158,7 +162,7 @@ export class SharedSweep {
     let bytes = 0
     const done = this.#walk(this.#source.own, { end: prefixEnd(), values: false }, (key) => {
       const id = sharedIdOf(key)
-      if (id > this.#judgedTo) return false
+      if (id > this.#candidateIdMax) return false
       if (this.#isMarked(id)) this.#usedBytes += sharedBytesOf(key)
       else {
         keys.push(key)
@@ -169,13 +173,13 @@ export class SharedSweep {
     const next = () => {
       this.#bytes -= bytes
       if (done) this.#phase = 'idle'
-      else this.#later()
+      else this.#scheduleSlice()
     }
     if (keys.length === 0) next()
     else this.#source.remove(keys).then(next, () => this.stop())
   }
 
-  /** Visits keys from where the last slice ended, as long as a slice takes; true at the end, or where `visit` says false. */
+  /** Visits keys for one slice, continuing from the last. Returns true at the end, or if `visit` returns false. */
   #walk(
     column: Column,
     { end, values }: { end?: Uint8Array; values: boolean },
@@ -203,7 +207,7 @@ export class SharedSweep {
   }
 
   #markId(id: number): void {
-    if (id > this.#judgedTo) return
+    if (id > this.#candidateIdMax) return
     const number = Math.floor(id / PAGE_IDS)
     let page = this.#marks.get(number)
     if (page === undefined) this.#marks.set(number, (page = new Uint8Array(PAGE_IDS / 8)))

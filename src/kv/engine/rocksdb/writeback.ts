@@ -2,7 +2,7 @@ import { open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '../../../base/clock.ts'
 
-/** What a file that is being written can do; {@link open} gives one. */
+/** The operations needed on a file that RocksDB is writing. {@link open} returns such a handle. */
 export interface GrowingFile {
   stat(): Promise<{ size: number }>
   datasync(): Promise<void>
@@ -10,7 +10,7 @@ export interface GrowingFile {
 }
 
 export interface WritebackOptions {
-  /** Of the database. */
+  /** The database directory. */
   folder: string
   clock: Clock
   /** For tests. */
@@ -18,11 +18,11 @@ export interface WritebackOptions {
   openFile?: (path: string) => Promise<GrowingFile>
 }
 
-/** Between two syncs of a file, in ms. */
+/** The interval between two syncs of a file, in ms. */
 const ROUND_MS = 50
-/** A file that has not grown for so many rounds is whole. */
-const STILL_ROUNDS = 20
-/** After so much in the log RocksDB begins to write files. */
+/** A file that has not grown for this many rounds is considered complete. */
+const IDLE_ROUNDS = 20
+/** RocksDB starts to write SST files after about this many bytes of write-ahead log. */
 const BEGIN_BYTES = 4 * 1024 * 1024
 
 interface Growing {
@@ -32,15 +32,15 @@ interface Growing {
 }
 
 /**
- * Brings the files that RocksDB writes in the background to the disk bit by bit. RocksDB syncs one when it is whole, up to 64
- * MiB at once, and the sync of the log, which acknowledgements wait for, then waits behind that: for half a second where
- * large merges go on. (What RocksDB has for this, `bytes_per_sync`, the binding does not give.)
+ * Syncs the SST files that RocksDB writes in the background in small increments. RocksDB itself syncs a file only when
+ * it is complete, up to 64 MiB in one go. During large compactions that delays the write-ahead log's sync, and with it
+ * acknowledgements, by half a second. The binding does not expose RocksDB's `bytes_per_sync`, which would do the same.
  *
- * What fails here is not reported: RocksDB syncs the same file itself, and hears of the same error.
+ * Errors are ignored here, because RocksDB syncs the same file and gets the same error.
  */
 export class Writeback {
   readonly #options: Required<WritebackOptions>
-  /** By name; null: whole, or there before. */
+  /** SST files by name. Null for one that is complete or existed before the first scan. */
   #files: Map<string, Growing | null> | null = null
   #bytes = 0
   #stopTimer: (() => void) | null = null
@@ -52,7 +52,7 @@ export class Writeback {
     this.#options = { list: readdir, openFile: (path) => open(path, 'r'), ...options }
   }
 
-  /** So much more is in the log. */
+  /** Records bytes added to the write-ahead log, and starts syncing once there are enough. */
   wrote(bytes: number): void {
     this.#bytes += bytes
     if (this.#bytes < BEGIN_BYTES || this.#running || this.#stopped) return
@@ -70,15 +70,15 @@ export class Writeback {
 
   #next(): void {
     this.#stopTimer = this.#options.clock.after(ROUND_MS, () => {
-      this.#round = this.#look().then((grows) => {
+      this.#round = this.#syncGrowing().then((grows) => {
         this.#running = grows && !this.#stopped
         if (this.#running) this.#next()
       })
     })
   }
 
-  /** Syncs what has grown; false where nothing is being written any more. */
-  async #look(): Promise<boolean> {
+  /** Syncs the files that have grown. Returns false if nothing is being written any more. */
+  async #syncGrowing(): Promise<boolean> {
     const { folder, list } = this.#options
     const names = await list(folder).catch((): string[] => [])
     const before = this.#files
@@ -100,7 +100,7 @@ export class Writeback {
     return grows
   }
 
-  /** One after the other, so that others find threads for their files. */
+  /** Syncs one file. Files are synced one at a time, to leave libuv's threads free for other I/O. */
   async #sync(path: string, known: Growing | null): Promise<Growing | null> {
     let growing = known
     try {
@@ -110,7 +110,7 @@ export class Writeback {
         await growing.file.datasync()
         growing.synced = size
         growing.still = 0
-      } else if (++growing.still >= STILL_ROUNDS) {
+      } else if (++growing.still >= IDLE_ROUNDS) {
         await growing.file.close()
         return null
       }
