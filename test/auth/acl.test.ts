@@ -16,7 +16,7 @@ function compile(rules: readonly string[], subject: Partial<AclSubject> = {}, by
 }
 
 describe('publishing', () => {
-  test('the first rule that fits decides, literals and patterns alike', () => {
+  test('the first matching rule wins, whether it is a literal or a pattern', () => {
     const rules = [
       'deny: publish, topics: a/secret',
       'allow: publish, topics: [a/+, a/b/c]',
@@ -33,7 +33,7 @@ describe('publishing', () => {
     expect(compile(rules, {}, 'allow').publish('z')).toBe(true)
   })
 
-  test('an action is not the other', () => {
+  test('publish and subscribe rules are independent', () => {
     const acl = compile(['allow: publish, topics: p', 'allow: subscribe, topics: s', 'allow: both, topics: b'])
     expect([acl.publish('p'), acl.publish('s'), acl.publish('b')]).toEqual([true, false, true])
     expect([acl.subscribe('p'), acl.subscribe('s'), acl.subscribe('b')]).toEqual([false, true, true])
@@ -51,7 +51,7 @@ describe('publishing', () => {
   })
 })
 
-describe('whom a rule is about', () => {
+describe('the clients that a rule applies to', () => {
   test.each([
     ['user: alice', {}, true],
     ['user: bob', {}, false],
@@ -70,7 +70,7 @@ describe('whom a rule is about', () => {
     expect(compile([`allow: publish, ${whom}, topics: t`], subject).publish('t')).toBe(expected)
   })
 
-  test('rules of one user keep their place among rules of all', () => {
+  test('rules for one user keep their order among rules for all users', () => {
     const rules = ['allow: publish, user: alice, topics: t', 'deny: publish, topics: "#"', 'allow: publish, topics: u']
     expect(compile(rules).publish('t')).toBe(true)
     expect(compile(rules).publish('u')).toBe(false)
@@ -80,7 +80,7 @@ describe('whom a rule is about', () => {
     expect(compile(reversed).publish('t')).toBe(false)
   })
 
-  test('only what the client id decides is not shared by all clients of a user', () => {
+  test('clients of one user share a compiled ACL unless it depends on the client id', () => {
     const shared = (rule: string) =>
       new AclIndex(parseAclFile(`acl: {rules: [{${rule}}]}`, 'acl.yml')).compile(ALICE).shared
     expect(shared('allow: both, topics: "a/%u/%t"')).toBe(true)
@@ -91,8 +91,8 @@ describe('whom a rule is about', () => {
   })
 })
 
-describe('names in patterns', () => {
-  test('are filled in, also inside a level', () => {
+describe('placeholders in patterns', () => {
+  test('are substituted, also within a level', () => {
     const acl = compile(['allow: publish, topics: ["d/%c/#", "u-%u/%t", "100%%/%%c"]'])
     expect(acl.publish('d/c1/x')).toBe(true)
     expect(acl.publish('d/c2/x')).toBe(false)
@@ -100,14 +100,14 @@ describe('names in patterns', () => {
     expect(acl.publish('100%/%c')).toBe(true)
   })
 
-  test('a name is not looked into for further names', () => {
+  test('a substituted name is not expanded again', () => {
     const acl = compile(['allow: publish, topics: "d/%c"'], { clientId: '%u' })
     expect(acl.publish('d/%u')).toBe(true)
     expect(acl.publish('d/alice')).toBe(false)
   })
 
   test.each(['+', '#', 'a/b', '/', 'a+', 'x#', '', '$SYS', '$share', 'a\0'])(
-    'client id %j widens nothing that is allowed, and nothing that is denied gets narrower',
+    'client id %j neither widens an allow rule nor narrows a deny rule',
     (clientId) => {
       const allowing = compile(['allow: both, topics: ["d/%c/#", "%c/#", "x-%c"]'], { clientId })
       for (const topic of ['d/c1/x', 'd/a/b', 'd/b', 'c1', '$SYS/x', 'a/b', 'x-', 'x-c', `d/${clientId}/x`]) {
@@ -121,14 +121,14 @@ describe('names in patterns', () => {
   )
 
   test.each([
-    ['a/%x', 'holds "%x"'],
-    ['a/%', 'holds "%"'],
-    ['a#', 'no topic filter'],
-    ['a/#/b', 'no topic filter'],
-    ['%c#', 'no topic filter'],
-    ['+%c', 'no topic filter'],
-    ['', 'no topic filter'],
-    ['$share/g/a', 'shared filter'],
+    ['a/%x', 'contains "%x"'],
+    ['a/%', 'contains "%"'],
+    ['a#', 'not a valid topic filter'],
+    ['a/#/b', 'not a valid topic filter'],
+    ['%c#', 'not a valid topic filter'],
+    ['+%c', 'not a valid topic filter'],
+    ['', 'not a valid topic filter'],
+    ['$share/g/a', 'shared subscription'],
   ])('pattern %j is refused', (text, problem) => expect(TopicTemplate.parse(text)).toContain(problem))
 })
 
@@ -143,7 +143,7 @@ describe('subscribing', () => {
     ['jobs', true],
     ['jobs/#', true],
     ['jobs/+/x', true],
-    ['devices/+/state', false], // would bring devices/9/state
+    ['devices/+/state', false], // would match devices/9/state
     ['devices/#', false],
     ['#', false],
     ['+/#', false],
@@ -156,18 +156,18 @@ describe('subscribing', () => {
     ['$share/g/$share/h/jobs/#', false],
   ])('%s: %s', (filter, expected) => expect(acl.subscribe(filter)).toBe(expected))
 
-  test('with default allow, only what touches a denied pattern is refused', () => {
+  test('with default allow, only filters that overlap a denied pattern are refused', () => {
     const open = compile(['deny: subscribe, topics: ["secret/#", "a/+/b"]'], {}, 'allow')
     for (const filter of ['x/#', 'a/+', 'a/x/c', '$SYS/#']) expect(open.subscribe(filter)).toBe(true)
     for (const filter of ['#', '+', 'secret', 'a/#', 'a/x/+', '+/+/b']) expect(open.subscribe(filter)).toBe(false)
   })
 
-  test('denied topics of $SYS do not keep anybody from #, which does not bring them', () => {
+  test('denying $SYS topics does not block #, which does not match them', () => {
     expect(compile(['deny: both, topics: "$SYS/#"', 'allow: both, topics: "#"']).subscribe('#')).toBe(true)
   })
 })
 
-describe('any rules', () => {
+describe('random rules', () => {
   const level = fc.constantFrom('a', 'b', '+', '+', '#', '$s', '%c')
   const filters = fc
     .array(level, { minLength: 1, maxLength: 3 })
@@ -194,7 +194,7 @@ describe('any rules', () => {
       topics: rule.topics.map((text) => TopicTemplate.parse(text) as TopicTemplate),
     }))
 
-  test('a subscription that is allowed brings no topic that is not', () => {
+  test('an allowed subscription matches no denied topic', () => {
     fc.assert(
       fc.property(
         rules,
@@ -226,7 +226,7 @@ describe('any rules', () => {
     )
   })
 
-  /** The obvious statement of it: what denies sees `$` as any other character where it begins with a wildcard. */
+  /** The reference implementation. A deny pattern that begins with a wildcard treats `$` like any other character. */
   function reaches(effect: string, text: string, topic: string): boolean {
     const filter = text.replaceAll('%c', 'c1')
     return topicMatches(filter, effect === 'deny' && /^[+#]/.test(filter) ? topic.replace(/^\$/, '_') : topic)

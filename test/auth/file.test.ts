@@ -32,7 +32,7 @@ function identityOf(result: AuthResult): Identity {
 const codeOf = (result: AuthResult) => (result.result === 'accepted' ? 0 : result.reasonCode)
 
 describe('logging in', () => {
-  test('right, wrong, unknown, of another tenant, without password, without name', async () => {
+  test('correct password, wrong password, unknown user, other tenant, no password and no user name', async () => {
     const { login } = await scene(`users:
   - { name: alice, password: "${await hash('secret')}" }
   - { name: bob, tenant: acme, password: "${await hash('bobs')}" }
@@ -57,7 +57,7 @@ describe('logging in', () => {
     expect(codeOf(await login(null, null))).toBe(0x87)
   })
 
-  test('a right password is hashed once, until it is changed; other changes of the file do not count', async () => {
+  test('a correct password is hashed once until it changes, regardless of other changes to the file', async () => {
     const { auth, login, path } = await scene(`users: [{ name: a, password: "${await hash('one')}" }]`)
     for (let i = 0; i < 5; i++) expect(codeOf(await login('a', 'one'))).toBe(0)
     for (let i = 0; i < 5; i++) expect(codeOf(await login('a', 'two'))).toBe(0x86)
@@ -79,7 +79,7 @@ describe('logging in', () => {
     expect(auth.pool.doneTotal).toBe(1)
   })
 
-  test('beyond the bound logins are refused as busy, and nobody is let in by it', async () => {
+  test('logins beyond the queue limit are refused as busy, and none is accepted by mistake', async () => {
     const { auth, login } = await scene(`users: [{ name: a, password: "${await hash('one', 10)}" }]`, {
       hashesMax: 2,
       hashesWaitingMax: 3,
@@ -99,7 +99,7 @@ describe('logging in', () => {
     expect(codeOf(await login('a', 'guess 19'))).toBe(0x86)
   })
 
-  test('an unknown user takes as long as a known one, also beside cheaper hashes', async () => {
+  test('an unknown user takes as long as a known one, even if some hashes are cheaper', async () => {
     const cheap =
       '$7$101$3lB8uevCJKY5zaYh$wEtm2/H/Ve3/Jduf1vf7Yt1V1KKILCQxZAZlykz1Dr6YZJo/E2df2ERl3W7M3EOHzQLIcp+DfMSAhHQvyYA5EA=='
     const { login } = await scene(`users:
@@ -113,7 +113,7 @@ describe('logging in', () => {
         best[name] = Math.min(best[name] ?? Number.POSITIVE_INFINITY, performance.now() - before)
       }
     }
-    // Without the decoy, `cheap` and `nobody` take a hundredth.
+    // Without the decoy hash, `cheap` and `nobody` would take a hundredth of the time.
     expect(best.cheap! / best.dear!).toBeGreaterThan(0.4)
     expect(best.nobody! / best.dear!).toBeGreaterThan(0.4)
   })
@@ -129,13 +129,13 @@ describe('logging in', () => {
     expect(await auth.authenticate(authRequest({ listener: 'tls' }))).toMatchObject({
       identity: { tenant: 'default', user: '' },
     })
-    // The certificate names a tenant, and anonymous clients are let into the default one only.
+    // The certificate names a tenant, but anonymous clients are accepted only in the default one.
     expect(codeOf(await auth.authenticate(authRequest({ listener: 'x', certificate })))).toBe(0x87)
   })
 })
 
 describe('permissions', () => {
-  test('without rules everything, with rules what they say, superusers everything', async () => {
+  test('everything is allowed without an ACL and for superusers, and otherwise the rules apply', async () => {
     const one = await hash('x')
     const open = await scene(`users: [{ name: a, password: "${one}" }]`)
     const all = identityOf(await open.login('a', 'x')).permissions
@@ -162,7 +162,7 @@ acl: { rules: [{ allow: both, topics: "own/%c/#" }] }`)
     expect(identityOf(await ruled.login('root', 'x')).permissions.all).toBe(true)
   })
 
-  test('what the interoperability suite of version 5 needs: anonymous, and one filter refused', async () => {
+  test('supports the MQTT 5 interoperability suite: anonymous clients, with one filter denied', async () => {
     const { login } = await scene(`
 users: []
 anonymous: allow
@@ -178,7 +178,7 @@ acl: { default: allow, rules: [{ deny: subscribe, topics: test/nosubscribe }] }`
     ])
   })
 
-  test('a connection follows the file: changed rules, a lost rank, a user that is gone', async () => {
+  test('a reload applies to open connections: changed rules, lost superuser status, deleted user', async () => {
     const { auth, login, path } = await scene('users: []')
     const one = await hash('x')
     const put = async (superuser: boolean, topic: string) => {
@@ -214,7 +214,7 @@ acl: { rules: [{ allow: both, topics: ${topic} }] }`,
     expect(permissions.revoked).toBe(true)
   })
 
-  test('who came by a password that is there no more is as good as gone', async () => {
+  test('removing the password of a user revokes its connections', async () => {
     const { auth, login, path } = await scene(`users: [{ name: a, password: "${await hash('x')}" }]`)
     const { permissions } = identityOf(await login('a', 'x'))
     expect([permissions.revoked, permissions.publish('t', 0, false)]).toEqual([false, true])
@@ -223,7 +223,7 @@ acl: { rules: [{ allow: both, topics: ${topic} }] }`,
     expect([permissions.revoked, permissions.publish('t', 0, false)]).toEqual([true, false])
   })
 
-  test('the will of a client that is away is judged by its names alone', async () => {
+  test('the will of an offline client is authorized by its tenant, user and client id', async () => {
     const password = await hash('x')
     const text = `
 users: [{ name: a, password: "${password}" }, { name: certified }]
@@ -233,7 +233,7 @@ acl: { rules: [{ deny: publish, client: bad, topics: '#' }, { allow: publish, to
     const may = (user: string, topic = `${user}/state`, clientId = 'c1', by = auth) =>
       by.mayPublishWill({ tenant: DEFAULT_TENANT, user, clientId }, { topic })
     expect([may('a'), may('a', 'b/state'), may('a', 'a/state', 'bad'), may('')]).toEqual([true, false, false, false])
-    // Who has no password came by certificate, where that can be.
+    // A user without a password is assumed to have used a certificate, if a listener allows that.
     for (const user of ['certified', 'unknown']) {
       expect([may(user), may(user, 'b/state'), may(user, `${user}/state`, 'c1', passwordsOnly)]).toEqual([
         ...[true, false, false],
@@ -261,7 +261,7 @@ acl: { rules: [{ deny: publish, client: bad, topics: '#' }, { allow: publish, to
 describe('reloading real files', () => {
   const user = async (name: string) => `users: [{ name: ${name}, password: "${await hash('x')}" }]`
 
-  test('a change is taken up without being asked for, by any way of writing', async () => {
+  test('a change is reloaded automatically, however the file is written', async () => {
     const { login, path, folder, logger } = await scene(await user('first'))
     writeFileSync(path, await user('written'))
     await vi.waitFor(async () => expect(codeOf(await login('written', 'x'))).toBe(0), { timeout: 5_000 })
@@ -274,11 +274,11 @@ describe('reloading real files', () => {
     expect(logger.lines.filter((line) => line.level === 'error')).toEqual([])
   })
 
-  test('a file that is written in its place is read when all of it is there: half of it may lack the rules', async () => {
+  test('a file that is modified in place is read only when complete, because half of it may lack the ACL', async () => {
     const users = `users: [{ name: a, password: "${await hash('x')}" }]\n`
     const rules = (topic: string) => `acl: { default: deny, rules: [{ allow: publish, topics: ${topic} }] }\n`
     let changes = 0
-    // A second is what it waits for after each change that it finds.
+    // The plugin waits one second after each change that it detects.
     const after: Clock['after'] = (ms, callback) => {
       if (ms > 999) changes++
       return systemClock.after(ms, callback)
@@ -297,8 +297,9 @@ describe('reloading real files', () => {
     expect(permissions.publish('old', 0, false)).toBe(false)
   })
 
-  test('where the system tells nothing, the poll finds it', async () => {
-    // As Kubernetes does it: the file is a link into a folder that a link is turned to; nothing changes beside the file.
+  test('polling detects a change without a file system notification', async () => {
+    // As in Kubernetes, the file is a link through a directory link that gets replaced, so its own directory never
+    // changes.
     const real = temporaryFolder()
     for (const name of ['one', 'two']) {
       mkdirSync(join(real, name))
@@ -314,7 +315,7 @@ describe('reloading real files', () => {
     await vi.waitFor(async () => expect(codeOf(await login('two', 'x'))).toBe(0), { timeout: 5_000 })
   })
 
-  test('a broken or missing file keeps the old users, and is named once', async () => {
+  test('an invalid or missing file keeps the previous users, and is logged once', async () => {
     const { auth, login, path, logger } = await scene(await user('a'))
     const generation = auth.generation
     const errors = () => logger.lines.filter((line) => line.level === 'error').map((line) => line.fields.problem)
@@ -326,7 +327,7 @@ describe('reloading real files', () => {
     rmSync(path)
     for (let i = 0; i < 3; i++) await auth.reloadIfChanged()
     expect(errors()).toHaveLength(2)
-    expect(errors()[1]).toContain('there is no such file')
+    expect(errors()[1]).toContain('no such file')
     expect(codeOf(await login('a', 'x'))).toBe(0)
     expect(figuresOf(auth)).toMatchObject({ flockmq_auth_reload_failures_total: 2, flockmq_auth_users: 1 })
     writeFileSync(path, await user('b'))
@@ -334,7 +335,7 @@ describe('reloading real files', () => {
     expect([codeOf(await login('a', 'x')), codeOf(await login('b', 'x'))]).toEqual([0x86, 0])
   })
 
-  test('a missing or broken file stops the start', async () => {
+  test('a missing or invalid file fails startup', async () => {
     const path = join(temporaryFolder(), 'none.yml')
     await expect(scene('', { path })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
@@ -343,14 +344,14 @@ describe('reloading real files', () => {
     await expect(scene('users: 1')).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
   })
 
-  test('a password that was right while the file changed is not let in by the old hash', async () => {
+  test('a password that is being checked during a reload is not accepted by its old hash', async () => {
     const { auth, login, path } = await scene(`users: [{ name: a, password: "${await hash('old', 12)}" }]`)
     const pending = login('a', 'old')
     writeFileSync(path, await user('b'))
     const reloaded = auth.reloadIfChanged()
     const result = await pending
     await reloaded
-    // Either the hash was ready before the file was read, or the user was gone: never remembered beyond it.
+    // Either the hash finished before the reload, or the user was already deleted. No permissions outlive the reload.
     if (result.result === 'accepted') expect(result.identity.permissions.all).toBe(false)
     expect(codeOf(await login('a', 'old'))).toBe(0x86)
   })

@@ -4,8 +4,9 @@ import { filterCovers, filtersOverlap } from '../../src/auth/filter-subset.ts'
 import { isValidTopicFilter, topicMatches } from '../../src/base/topic.ts'
 
 /**
- * Filters of up to 3 levels over {a, b, ''} are told apart by the topics of up to 4 levels over these: one letter that
- * no filter names, and a level that begins with `$`. So the slow comparison of the sets is exact. The empty topic counts.
+ * Topics of up to 4 of these levels distinguish all filters of up to 3 levels over {a, b, ''}, because they add a
+ * letter that no filter uses and a level that begins with `$`. The brute-force set comparison is therefore exact. It
+ * includes the empty topic.
  */
 const LEVELS = ['a', 'b', '', 'z', '$a']
 const TOPICS = [1, 2, 3, 4]
@@ -50,7 +51,7 @@ test('two filters overlap exactly when a topic matches both', () => {
   )
 })
 
-describe('cases that are easily missed', () => {
+describe('edge cases', () => {
   test.each([
     ['#', '#', true],
     ['+/#', '#', true],

@@ -3,7 +3,7 @@ import { FlapGuard } from '../../src/auth/index.ts'
 
 const OPTIONS = { enabled: true, disconnectsMax: 3, windowSeconds: 10, banSeconds: 60, clientsMax: 100 }
 
-test('too many abrupt ends within the window shut a client out for a while', () => {
+test('too many abnormal disconnects within the window cause a temporary ban', () => {
   const guard = new FlapGuard(OPTIONS)
   expect([guard.disconnected('t', 'c', 0), guard.disconnected('t', 'c', 1), guard.bannedUntilMs('t', 'c', 1)]).toEqual([
     false,
@@ -16,7 +16,7 @@ test('too many abrupt ends within the window shut a client out for a while', () 
   expect(guard.bannedUntilMs('t', 'c', 60_002)).toBe(0)
 })
 
-test('a ban is not made longer by what happens during it, and can come again', () => {
+test('disconnects during a ban do not extend it, and a client can be banned again', () => {
   const guard = new FlapGuard(OPTIONS)
   for (let i = 0; i < 3; i++) guard.disconnected('t', 'c', i)
   for (let i = 0; i < 10; i++) expect(guard.disconnected('t', 'c', 100 + i)).toBe(false)
@@ -24,12 +24,12 @@ test('a ban is not made longer by what happens during it, and can come again', (
   expect([0, 1, 2].map((i) => guard.disconnected('t', 'c', 70_000 + i))).toEqual([false, false, true])
 })
 
-test('who loses the connection once in a while is never shut out', () => {
+test('a client that loses its connection only occasionally is never banned', () => {
   const guard = new FlapGuard(OPTIONS)
   for (let i = 0; i < 100; i++) expect(guard.disconnected('t', 'c', i * 5_001)).toBe(false)
 })
 
-test('memory is bounded; who flapped last is remembered', () => {
+test('memory is bounded, and the most recently flapping clients are kept', () => {
   const guard = new FlapGuard(OPTIONS)
   for (let i = 0; i < 3; i++) guard.disconnected('t', 'bad', i)
   for (let i = 0; i < 99; i++) guard.disconnected('t', `c${i}`, 10)
@@ -39,7 +39,7 @@ test('memory is bounded; who flapped last is remembered', () => {
   expect(guard.bannedUntilMs('t', 'bad', 13)).toBeGreaterThan(0)
 })
 
-test('off, it remembers nothing', () => {
+test('tracks nothing when disabled', () => {
   const guard = new FlapGuard({ ...OPTIONS, enabled: false })
   for (let i = 0; i < 10; i++) expect(guard.disconnected('t', 'c', i)).toBe(false)
   expect([guard.size, guard.bannedUntilMs('t', 'c', 10)]).toEqual([0, 0])

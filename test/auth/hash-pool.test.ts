@@ -5,7 +5,7 @@ import { HashPool } from '../../src/auth/hash-pool.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 
-/** A pool whose work ends when the test says so, in the order in which it began. */
+/** Creates a pool whose jobs finish when the test says so, in the order in which they started. */
 function scene(runningMax: number, waitingMax: number, waitMsMax = 1_000) {
   const clock = new ManualClock()
   const pool = new HashPool({ clock, runningMax, waitingMax, waitMsMax })
@@ -27,7 +27,7 @@ function scene(runningMax: number, waitingMax: number, waitMsMax = 1_000) {
   return { clock, pool, begun, outcomes, run, settle }
 }
 
-test('runs so many at a time, keeps so many waiting, and refuses the rest', async () => {
+test('limits running and queued jobs, and rejects the rest', async () => {
   const { pool, begun, outcomes, run, settle } = scene(2, 3)
   for (let i = 0; i < 10; i++) run('a', `a${i}`)
   await settle(0)
@@ -46,7 +46,7 @@ test('runs so many at a time, keeps so many waiting, and refuses the rest', asyn
   expect([...outcomes.values()].filter((outcome) => outcome === 'OVERLOADED')).toHaveLength(5)
 })
 
-test('owners take turns, and a full queue takes from whoever has most', async () => {
+test('serves owners round-robin, and a full queue evicts from the owner with the most jobs', async () => {
   const { begun, outcomes, run, settle } = scene(1, 4)
   for (let i = 0; i < 5; i++) run('storm', `s${i}`)
   run('quiet', 'q0')
@@ -67,7 +67,7 @@ test('owners take turns, and a full queue takes from whoever has most', async ()
   ).toEqual(['q2', 's3', 's4', 's5'])
 })
 
-test('what waited too long is not begun', async () => {
+test('rejects a job that waited too long', async () => {
   const { clock, begun, outcomes, run, settle } = scene(1, 10)
   run('a', 'first')
   run('a', 'late')
@@ -79,7 +79,7 @@ test('what waited too long is not begun', async () => {
   expect(outcomes.get('late')).toBe('OVERLOADED')
 })
 
-test('work that fails leaves its place to the next', async () => {
+test('a failed job frees its slot', async () => {
   const { pool, outcomes, run, settle } = scene(1, 10)
   const failing = pool.run('a', () => Promise.reject(new Error('no')))
   run('a', 'next')
@@ -89,7 +89,7 @@ test('work that fails leaves its place to the next', async () => {
   expect(pool.running).toBe(0)
 })
 
-test('the bounds hold whatever comes', async () => {
+test('the limits hold for any sequence of jobs', async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.oneof(fc.constantFrom('a', 'b', 'c'), fc.constant(null)), { maxLength: 60 }),
@@ -116,7 +116,7 @@ test('the bounds hold whatever comes', async () => {
   )
 })
 
-test('the memory forgets by time and by number, wrong passwords apart from right ones', () => {
+test('the credential cache evicts by age and size, separately for wrong and correct passwords', () => {
   const memory = new CredentialMemory({ entriesMax: 20, acceptedMs: 1_000, refusedMs: 100 })
   const key = (name: string, password = 'p') => memory.keyOf(name, 'stored', Buffer.from(password))
   expect(key('a')).toBe(key('a'))

@@ -17,7 +17,7 @@ interface Call {
 
 type Answer = { status?: number; body?: unknown; text?: string; headers?: Record<string, string> }
 
-/** A webhook whose answers follow from what it is asked; null = none ever. */
+/** Starts a webhook that computes its response from the request. Null means that it never responds. */
 async function webhook(answer: (call: Call) => Answer | null) {
   const calls: Call[] = []
   const server = createServer(async (request, response) => {
@@ -53,7 +53,7 @@ function auth(given: Partial<AuthHttpOptions>, clock: Clock = systemClock, deadl
 
 const ALICE = { username: 'alice', password: 'sesame' }
 
-test('one call for a CONNECT says who the client is and what it may do', async () => {
+test('one request per CONNECT returns the identity and the permissions', async () => {
   const { url, calls } = await webhook(() => ({
     body: { result: 'accepted', tenant: 'acme', permissions: { both: 'a/%u/#' }, expiresInSeconds: 60 },
   }))
@@ -71,19 +71,19 @@ test('one call for a CONNECT says who the client is and what it may do', async (
 
 const refusals: [string, Answer, object][] = [
   [
-    'it says so',
+    'an explicit refusal',
     { body: { result: 'refused', reasonCode: 0x8a, reason: 'banned' } },
     { reasonCode: 0x8a, reason: 'banned' },
   ],
   ['a status 401', { status: 401 }, { reasonCode: 0x86 }],
   ['a status 403', { status: 403 }, { reasonCode: 0x87 }],
-  ['an error', { status: 500 }, { reasonCode: 0x88 }],
-  ['no such page', { status: 404 }, { reasonCode: 0x88 }],
-  ['no JSON', { text: 'sesame' }, { reasonCode: 0x88 }],
+  ['a status 500', { status: 500 }, { reasonCode: 0x88 }],
+  ['a status 404', { status: 404 }, { reasonCode: 0x88 }],
+  ['invalid JSON', { text: 'sesame' }, { reasonCode: 0x88 }],
   ['no permissions', { body: { result: 'accepted' } }, { reasonCode: 0x88 }],
   ['a misspelt key', { body: { result: 'accepted', permissions: 'all', tennant: 'a' } }, { reasonCode: 0x88 }],
   ['a tenant with a slash', { body: { result: 'accepted', permissions: 'all', tenant: 'a/b' } }, { reasonCode: 0x88 }],
-  ['a long answer', { text: ' '.repeat(300_000) }, { reasonCode: 0x88 }],
+  ['an oversized response', { text: ' '.repeat(300_000) }, { reasonCode: 0x88 }],
 ]
 test.each(refusals)('a client is refused: %s', async (_, answer, expected) => {
   const { plugin, failures, logger } = auth({ url: (await webhook(() => answer)).url })
@@ -92,8 +92,8 @@ test.each(refusals)('a client is refused: %s', async (_, answer, expected) => {
   expect(JSON.stringify([failures, logger.lines])).not.toContain('sesame')
 })
 
-describe('without an answer', () => {
-  test('the deadline ends the call, and after some the webhook is left alone', async () => {
+describe('when the webhook does not respond', () => {
+  test('the call times out, and repeated timeouts open the circuit breaker', async () => {
     const { url, calls } = await webhook(() => null)
     const { plugin } = auth({ url }, systemClock, 20)
     for (let i = 0; i < 5; i++) {
@@ -103,7 +103,7 @@ describe('without an answer', () => {
     expect(figuresOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook}']).toBe(1)
   })
 
-  test('the last one holds where that is wanted, with the same password only', async () => {
+  test('whenDown: remember reuses the last response, but only for the same credentials', async () => {
     const { url, close } = await webhook(() => ({ body: { result: 'accepted', permissions: 'all' } }))
     const { plugin } = auth({ url, whenDown: 'remember' })
     await plugin.authenticate(authRequest(ALICE))
@@ -111,7 +111,7 @@ describe('without an answer', () => {
     expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
     const guess = authRequest({ ...ALICE, password: 'guess' })
     expect(await plugin.authenticate(guess)).toMatchObject({ reasonCode: 0x88 })
-    // A webhook may know clients by a token in a user property, or trust a listener.
+    // A webhook may identify clients by a token in a user property, or trust a listener.
     for (const other of [{ userProperties: [['token', 'guess']] as const }, { listener: 'other' }]) {
       const result = await plugin.authenticate(authRequest({ ...ALICE, ...other }))
       expect(result).toMatchObject({ reasonCode: 0x88 })
@@ -119,7 +119,7 @@ describe('without an answer', () => {
   })
 })
 
-test('what is remembered does not hold against an answer, also one that cannot be used', async () => {
+test('a cached response never overrides a new one, even an invalid one', async () => {
   const known = { connect: true, check: true }
   const gone = { status: 404, text: 'who?' }
   const { url } = await webhook(({ path }) => {
@@ -140,7 +140,7 @@ test('what is remembered does not hold against an answer, also one that cannot b
   ])
 })
 
-test('a client without permissions is checked topic by topic, once for a while', async () => {
+test('without permissions in the response, each topic is checked and the decision is cached', async () => {
   const clock = new ManualClock()
   const { url, calls } = await webhook(({ path, body }) =>
     path === '/connect' ? { body: { result: 'accepted' } } : { body: { allowed: body.topic === 'ok' } },
@@ -153,7 +153,7 @@ test('a client without permissions is checked topic by topic, once for a while',
   expect(await permissions.publish('ok', 1, false)).toBe(true)
   expect(await permissions.subscribe('#', 1)).toBe(false)
   expect(calls.at(-1)!.body).toMatchObject({ action: 'subscribe', topic: '#', qos: 1, user: 'alice' })
-  // Known answers come at once.
+  // Cached decisions are returned synchronously.
   expect([permissions.publish('ok', 1, false), permissions.subscribe('#', 1)]).toEqual([true, false])
   expect(calls).toHaveLength(3)
   clock.advance(5_000)
@@ -164,7 +164,7 @@ test('a client without permissions is checked topic by topic, once for a while',
   expect(permissions.publish('ok', 1, false)).toBeInstanceOf(Promise)
 })
 
-test('whom the webhook does not know keeps nobody else from logging in', async () => {
+test('a 404 for one user does not block other logins', async () => {
   const accepted = { body: { result: 'accepted', permissions: 'all' } }
   const { url } = await webhook(({ body }) => (body.username === 'alice' ? accepted : { status: 404, text: 'who?' }))
   const { plugin, failures } = auth({ url })
@@ -173,16 +173,16 @@ test('whom the webhook does not know keeps nobody else from logging in', async (
     results.push((await plugin.authenticate(authRequest({ username, password: 'p' }))).result)
   }
   expect(results).toEqual(['refused', 'refused', 'refused', 'refused', 'accepted'])
-  expect(failures).toEqual(Array(4).fill('the webhook answered with status 404'))
+  expect(failures).toEqual(Array(4).fill('the webhook returned status 404'))
 })
 
 test.each<[string, Answer]>([
   ['a reason code of MQTT 3', { body: { result: 'refused', reasonCode: 5 } }],
   ['a reason code as text', { body: { result: 'refused', reasonCode: '135' } }],
-  ['no attributes', { body: { result: 'accepted', permissions: 'all', attributes: null } }],
-  ['an end beyond all time', { body: { result: 'accepted', permissions: 'all', expiresInSeconds: 1e307 } }],
-  ['a long answer', { text: ' '.repeat(300_000) }],
-])('a useless answer to one client keeps nobody else from logging in: %s', async (_, odd) => {
+  ['null attributes', { body: { result: 'accepted', permissions: 'all', attributes: null } }],
+  ['an expiry that overflows', { body: { result: 'accepted', permissions: 'all', expiresInSeconds: 1e307 } }],
+  ['an oversized response', { text: ' '.repeat(300_000) }],
+])('an invalid response for one client does not block other logins: %s', async (_, odd) => {
   const accepted = { body: { result: 'accepted', permissions: 'all' } }
   const { url } = await webhook(({ body }) => (body.username === 'alice' ? accepted : odd))
   const { plugin, logger } = auth({ url })
@@ -195,14 +195,14 @@ test.each<[string, Answer]>([
   expect(results).toEqual(['refused', 'refused', 'refused', 'refused', 'accepted'])
 })
 
-test('a webhook that fails whoever asks is left alone for a while', async () => {
+test('a webhook that fails for every user opens the circuit breaker', async () => {
   const { url, calls } = await webhook(() => ({ status: 502 }))
   const { plugin } = auth({ url })
   for (let i = 0; i < 8; i++) await plugin.authenticate(authRequest({ username: 'alice', password: 'p' }))
   expect(calls.length).toBeLessThan(8)
 })
 
-test('checks without an answer keep nobody from logging in', async () => {
+test('topic checks that time out do not block logins', async () => {
   const { url } = await webhook(({ path }) => (path === '/connect' ? { body: { result: 'accepted' } } : null))
   const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check') }, systemClock, 200)
   const result = await plugin.authenticate(authRequest(ALICE))
@@ -273,7 +273,7 @@ describe("one user's failures do not lock out the others", () => {
     expect(await login(plugin, 'bob')).toMatchObject({ result: 'accepted' })
   })
 
-  test('a remembered login holds against 429, but not against a redirect', async () => {
+  test('a cached login is reused after a 429, but not after a redirect', async () => {
     let answer: Answer = ACCEPTED
     const { plugin } = auth({ url: (await webhook(() => answer)).url, whenDown: 'remember' })
     await login(plugin, 'alice')
@@ -283,7 +283,7 @@ describe("one user's failures do not lock out the others", () => {
     expect(await login(plugin, 'alice')).toMatchObject({ reasonCode: 0x88 })
   })
 
-  test('the same holds for a plugin module that throws for one user', async () => {
+  test('the same applies to a plugin module that throws for one user', async () => {
     const authenticate: HttpAuth['authenticate'] = ({ username }) => {
       if (username === 'bob') throw new Error('no such row')
       return { result: 'refused', reasonCode: 0x86, reason: 'wrong password' }

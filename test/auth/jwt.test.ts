@@ -40,7 +40,7 @@ const show = async (plugin: JwtAuth, token: string, clientId = 'c1') =>
   plugin.authenticate(authRequest({ clientId, password: token }))
 
 describe('a token', () => {
-  test('says who the client is, and until when', async () => {
+  test('provides the identity and its expiry time', async () => {
     const { plugin } = auth({
       tenantClaim: 'https://example.org/tenant',
       userClaim: 'who.name',
@@ -54,26 +54,26 @@ describe('a token', () => {
   })
 
   const refusals: [string, Partial<JwtOptions>, () => Promise<string>, number][] = [
-    ['no token', {}, async () => 'password', 0x86],
+    ['not a token', {}, async () => 'password', 0x86],
     ['another secret', {}, () => sign({}, 'another secret that nobody here knows'), 0x86],
     ['it has expired', {}, () => sign({ exp: NOW_S - 6 }), 0x86],
-    ['it is for later', {}, () => sign({ nbf: NOW_S + 6 }), 0x86],
+    ['it is not valid yet', {}, () => sign({ nbf: NOW_S + 6 }), 0x86],
     ['it never expires', {}, () => sign({ exp: undefined }), 0x86],
     ['another issuer', { issuer: ['https://a'] }, () => sign({ iss: 'https://b' }), 0x86],
     ['another audience', { audience: ['mqtt'] }, () => sign({ aud: 'mail' }), 0x86],
-    ['an algorithm that is not named', { algorithms: ['HS512'] }, () => sign({}), 0x86],
+    ['an algorithm that is not allowed', { algorithms: ['HS512'] }, () => sign({}), 0x86],
     ['no signature', {}, async () => `${btoa('{"alg":"none"}')}.${btoa('{"sub":"a","exp":2000}')}.`, 0x86],
     ['no tenant', { tenantClaim: 'tenant' }, () => sign({}), 0x87],
-    ['no name of a tenant', { tenantClaim: 'tenant' }, () => sign({ tenant: 'a/b' }), 0x87],
+    ['an invalid tenant name', { tenantClaim: 'tenant' }, () => sign({ tenant: 'a/b' }), 0x87],
     ['no user', {}, () => sign({ sub: undefined }), 0x87],
     ['another client id', { clientIdClaim: 'device' }, () => sign({ device: 'c2' }), 0x87],
-    ['odd permissions', { permissionsClaim: 'acl' }, () => sign({ acl: { publsh: 'a' } }), 0x87],
+    ['invalid permissions', { permissionsClaim: 'acl' }, () => sign({ acl: { publsh: 'a' } }), 0x87],
   ]
   test.each(refusals)('is refused: %s', async (_, options, token, reasonCode) => {
     expect(await show(auth(options).plugin, await token())).toMatchObject({ result: 'refused', reasonCode })
   })
 
-  test('holds permissions in the words of the file of users; without them it permits nothing', async () => {
+  test('carries permissions in the ACL vocabulary, and allows nothing if the claim is missing', async () => {
     const { plugin } = auth({ permissionsClaim: 'acl' })
     const permissions = async (acl: unknown) => {
       const result = await show(plugin, await sign({ acl }))
@@ -94,7 +94,7 @@ describe('a token', () => {
     expect((await permissions(undefined)).publish('a', 0, false)).toBe(false)
   })
 
-  test('comes as user name, or by enhanced authentication, which renews it', async () => {
+  test('can be sent as the user name, or by enhanced authentication, which also renews it', async () => {
     const token = await sign({})
     const byName = auth({ tokenFrom: 'username' }).plugin
     expect(await byName.authenticate(authRequest({ username: token }))).toMatchObject({ result: 'accepted' })
@@ -110,7 +110,7 @@ describe('a token', () => {
 })
 
 describe('keys', () => {
-  test('are read from PEM, several at a time, and a changed file counts', async () => {
+  test('are loaded from a PEM file with several keys, which is reloaded when it changes', async () => {
     const file = join(temporaryFolder(), 'keys.pem')
     writeFileSync(file, pem(old.publicKey))
     const { plugin, clock } = auth({ secret: null, keyFile: file, algorithms: ['ES256'] })
@@ -127,7 +127,7 @@ describe('keys', () => {
     await plugin.stop()
   })
 
-  test('are public ones', () => {
+  test('must not be private keys', () => {
     expect(() => parseKeys(old.privateKey.export({ type: 'pkcs8', format: 'pem' }) as string)).toThrow('private key')
     expect(() => parseKeys('hello')).toThrow('neither')
   })
@@ -147,7 +147,7 @@ describe('keys', () => {
     return { clock, served, keys, find, signers }
   }
 
-  test('that are published are fetched once, then again in the background', async () => {
+  test('from a JWKS endpoint are fetched once, then refreshed in the background', async () => {
     const { clock, served, find } = remote()
     expect(await Promise.all([find('old'), find('old'), find('old')])).toEqual([1, 1, 1])
     expect(served.fetches).toBe(1)
@@ -157,7 +157,7 @@ describe('keys', () => {
     expect(served.fetches).toBe(2)
   })
 
-  test('that are new are found at once, without a fetch for every invented id', async () => {
+  test('with a new id are fetched immediately, but invented ids cause no flood of fetches', async () => {
     const { clock, served, find } = remote()
     await find('old')
     served.keys.push(jwk('new', rotated.publicKey))
@@ -167,7 +167,7 @@ describe('keys', () => {
     expect(served.fetches).toBe(2)
   })
 
-  test('that cannot be fetched serve on, up to a bound', async () => {
+  test('stay in use for a limited time if the refresh fails', async () => {
     const { clock, served, find } = remote()
     await find('old')
     served.down = true
@@ -180,31 +180,31 @@ describe('keys', () => {
     expect(await find('old')).toBe(1)
   })
 
-  test('that are gone for good are known as such; a set that cannot be fetched, or lacks them once, says nothing', async () => {
+  test('are revoked when they stay missing, but not after a failed fetch or a single miss', async () => {
     const { clock, served, keys, signers } = remote()
     await keys.start()
     const [key] = await keys.keysFor({ alg: 'ES256', kid: 'old' })
     const signer = signers.of(key as Exclude<Key, Uint8Array>)
-    /** What the next fetch finds, nobody asking for it. */
-    const look = async (ms: number, found: Partial<typeof served>) => {
+    /** Runs the next background refresh against this key set. */
+    const refresh = async (ms: number, found: Partial<typeof served>) => {
       const { fetches } = Object.assign(served, found)
       clock.advance(ms)
       await expect.poll(() => clock.pending).toBe(1)
       return [served.fetches - fetches, signer.isGone, signers.generation]
     }
     const { keys: both } = served
-    expect(await look(300_000, { down: true })).toEqual([1, false, 0])
-    expect(await look(300_000, { down: false, keys: [] })).toEqual([1, false, 0])
-    expect(await look(60_000, { down: true })).toEqual([1, false, 0])
-    expect(await look(60_000, { down: false, keys: both })).toEqual([1, false, 0])
-    expect(await look(300_000, { keys: [jwk('new', rotated.publicKey)] })).toEqual([1, false, 0])
-    expect(await look(60_000, {})).toEqual([1, true, 1])
-    expect(await look(60_000, {})).toEqual([0, true, 1])
+    expect(await refresh(300_000, { down: true })).toEqual([1, false, 0])
+    expect(await refresh(300_000, { down: false, keys: [] })).toEqual([1, false, 0])
+    expect(await refresh(60_000, { down: true })).toEqual([1, false, 0])
+    expect(await refresh(60_000, { down: false, keys: both })).toEqual([1, false, 0])
+    expect(await refresh(300_000, { keys: [jwk('new', rotated.publicKey)] })).toEqual([1, false, 0])
+    expect(await refresh(60_000, {})).toEqual([1, true, 1])
+    expect(await refresh(60_000, {})).toEqual([0, true, 1])
     keys.stop()
     expect(clock.pending).toBe(0)
   })
 
-  test('that are taken out of their file end what their tokens allowed', async () => {
+  test('that are removed from their file revoke the permissions of their tokens', async () => {
     const file = join(temporaryFolder(), 'keys.pem')
     writeFileSync(file, pem(old.publicKey) + pem(rotated.publicKey))
     const { plugin, clock } = auth({ secret: null, keyFile: file, algorithms: ['ES256'] })
@@ -226,7 +226,7 @@ describe('keys', () => {
     await plugin.stop()
   })
 
-  test('with ids are chosen by them', async () => {
+  test('are selected by their id', async () => {
     const set = new KeySet({ keys: [jwk('a', old.publicKey), jwk('b', rotated.publicKey)] }, true)
     expect(await set.keysFor({ alg: 'ES256', kid: 'b' })).toHaveLength(1)
     expect(await set.keysFor({ alg: 'ES256' })).toHaveLength(2)
@@ -256,7 +256,7 @@ test('a key set is not fetched again before Retry-After, and its URL stays out o
   await plugin.stop()
 })
 
-test('options that do not go together are told', () => {
+test('conflicting options are reported', () => {
   const check = (given: Partial<JwtOptions>) => checkJwtOptions(optionsOf(given)).join()
   expect(check({})).toContain('one of jwks, keyFile and secret')
   expect(check({ secret: SECRET, jwks: 'https://a' })).toContain('one of')

@@ -30,7 +30,7 @@ const RFC_7914 = `$scrypt$ln=10,r=8,p=16$${Buffer.from('NaCl').toString('base64'
 const verify = (text: string, password: string) => verifyPassword(parseStoredPassword(text)!, Buffer.from(password))
 
 test.each([...FROM_MOSQUITTO, ['password', RFC_7914]] as [string, string][])(
-  '%s fits %s and nothing else does',
+  '%s matches %s and no other password',
   async (password, text) => {
     expect(await verify(text, password)).toBe(true)
     for (const wrong of ['', `${password} `, password.slice(1), password.toUpperCase()]) {
@@ -39,7 +39,7 @@ test.each([...FROM_MOSQUITTO, ['password', RFC_7914]] as [string, string][])(
   },
 )
 
-test('a new hash is read again, and no two are alike', async () => {
+test('a new hash can be verified, and has a unique salt', async () => {
   const [a, b] = [await hashPassword('pä ß', CHEAP), await hashPassword('pä ß', CHEAP)]
   expect(a).toMatch(/^\$scrypt\$ln=4,r=8,p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}$/)
   expect(a).not.toBe(b)
@@ -61,7 +61,7 @@ test.each([
   ...['$scrypt$ln=4,r=8,p=1$YW!h$YWFhYWFhYWFhYWFhYWFhYWFh'],
 ])('%s is refused', (text) => expect(parseStoredPassword(text)).toBeNull())
 
-test('a decoy is as costly as the costliest, and nobody knows it', async () => {
+test('the decoy hash costs as much as the most expensive real one, and matches no password', async () => {
   const texts = [...FROM_MOSQUITTO.map(([, text]) => text!), await hashPassword('x', CHEAP)]
   const stored = texts.map((text) => parseStoredPassword(text)!)
   const decoy = decoyPassword(stored)

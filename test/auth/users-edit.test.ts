@@ -12,7 +12,7 @@ async function accepts(file: string, tenant: string, user: string, password: str
   return stored ? verifyPassword(stored, Buffer.from(password)) : false
 }
 
-test('makes the file, adds, changes and deletes', async () => {
+test('creates the file, and adds, changes and deletes users', async () => {
   const folder = temporaryFolder()
   const file = join(folder, 'users.yml')
   expect(await setPassword(file, { user: 'alice', password: 'one' })).toBe('added')
@@ -36,7 +36,7 @@ test('makes the file, adds, changes and deletes', async () => {
   expect(readdirSync(folder)).toEqual(['users.yml'])
 })
 
-test('an entry without a tenant is whoever logs in by that name', async () => {
+test('an entry without a tenant is split like a login name', async () => {
   const file = join(temporaryFolder(), 'users.yml')
   writeFileSync(file, 'users:\n  - name: acme/alice\n')
   expect(await setPassword(file, { tenant: 'acme', user: 'alice', password: 'one' })).toBe('changed')
@@ -50,7 +50,7 @@ test('an entry without a tenant is whoever logs in by that name', async () => {
   expect(await accepts(file, 'default', 'acme/alice', 'two')).toBe(true)
 })
 
-test('a name of digits stays as it is written', async () => {
+test('a numeric name is preserved as written', async () => {
   const file = join(temporaryFolder(), 'users.yml')
   writeFileSync(
     file,
@@ -67,7 +67,7 @@ test('a name of digits stays as it is written', async () => {
   expect(await deleteUser(file, { tenant: '0x10', user: '1e3' })).toBe(true)
 })
 
-test('comments, order, rules and the rights of the file stay', async () => {
+test('preserves comments, order, rules and file permissions', async () => {
   const folder = temporaryFolder()
   const file = join(folder, 'users.yml')
   const text = readFileSync('conf/users.example.yml', 'utf8')
@@ -77,14 +77,14 @@ test('comments, order, rules and the rights of the file stay', async () => {
   expect(plain(readFileSync(file, 'utf8'))).toBe(plain(text))
   await setPassword(file, { tenant: 'acme', user: 'extra', password: 'new' })
   await deleteUser(file, { tenant: 'acme', user: 'extra' })
-  // An added user has the file written anew: spaces and empty lines may change, nothing else.
+  // Adding a user serializes the file again, which may change white space but nothing else.
   const words = (yaml: string) => plain(yaml).replace(/\s+/g, '')
   expect(words(readFileSync(file, 'utf8'))).toBe(words(text))
   expect(await accepts(file, 'acme', 'backend', 'new')).toBe(true)
   expect(statSync(file).mode & 0o777).toBe(0o640)
 })
 
-test('a file of mosquitto stays one, with hashes that mosquitto reads', async () => {
+test('keeps the mosquitto format, with hashes that mosquitto can read', async () => {
   const file = join(temporaryFolder(), 'passwd')
   const hash =
     '$7$101$3lB8uevCJKY5zaYh$wEtm2/H/Ve3/Jduf1vf7Yt1V1KKILCQxZAZlykz1Dr6YZJo/E2df2ERl3W7M3EOHzQLIcp+DfMSAhHQvyYA5EA=='
@@ -102,25 +102,25 @@ test('a file of mosquitto stays one, with hashes that mosquitto reads', async ()
   expect(readFileSync(file, 'utf8')).toMatch(/^# ours\ndefault\/bob:.*\nacme\/carol:.*\n$/)
 })
 
-test('edits at the same time all count', async () => {
+test('concurrent edits are all applied', async () => {
   const file = join(temporaryFolder(), 'users.yml')
   const names = Array.from({ length: 4 }, (_, i) => `u${i}`)
   await Promise.all(names.map((user) => setPassword(file, { user, password: user })))
   expect((await listUsers(file)).map(({ user }) => user).sort()).toEqual(names)
 })
 
-test('what another process writes meanwhile is not lost', async () => {
+test('a concurrent write by another process is not lost', async () => {
   const file = join(temporaryFolder(), 'users.yml')
   writeFileSync(file, 'users: []\n')
   const edit = setPassword(file, { user: 'a', password: 'a' })
-  // The file is read at once, and written when the hash is ready, a hundred times later.
+  // The file is read immediately, but written only much later, when the hash is ready.
   for (let i = 0; i < 10; i++) await readFile(file)
   writeFileSync(file, 'users:\n  - name: theirs\n')
   expect(await edit).toBe('added')
   expect((await listUsers(file)).map(({ user }) => user)).toEqual(['theirs', 'a'])
 })
 
-test('a link stays a link', async () => {
+test('preserves a symbolic link', async () => {
   const folder = temporaryFolder()
   mkdirSync(join(folder, 'real'))
   writeFileSync(join(folder, 'real', 'users.yml'), 'users: []\n')
@@ -130,7 +130,7 @@ test('a link stays a link', async () => {
   expect(await accepts(join(folder, 'real', 'users.yml'), 'default', 'a', 'a')).toBe(true)
 })
 
-test('nothing is written where the file or the name is wrong', async () => {
+test('writes nothing if the file or the name is invalid', async () => {
   const folder = temporaryFolder()
   const file = join(folder, 'users.yml')
   writeFileSync(file, 'users:\n  - nmae: a\n')

@@ -46,24 +46,24 @@ acl:
     expect(file.acl).toMatchObject({ byDefault: 'deny', rules: [{ users: ['x', '7'], effect: 'allow' }] })
   })
 
-  test('what is left out', () => {
+  test('defaults for omitted fields', () => {
     expect(parseUsersFile('users: []', 'u.yml')).toEqual({ users: new Map(), anonymous: false, acl: null })
   })
 
   test.each([
     ['', 1, 'expected a mapping'],
     ['# nothing\n', 1, 'expected a mapping'],
-    ['acl: {}', 1, 'misses "users:"'],
+    ['acl: {}', 1, 'missing "users:"'],
     ['users: {}', 1, 'expected a list at "users"'],
     ['users: []\nuser: 1', 2, 'unknown key "user"; expected users, anonymous, acl'],
     ['users:\n  - name: a\n    pasword: x', 3, 'unknown key "pasword"'],
-    ['users:\n  - tenant: a', 2, 'expected a text at "users.0.name"'],
-    ['users:\n  - name: a\n  - name: a', 3, 'user "a" of tenant "default" is there twice'],
-    ['users:\n  - name: a\n    tenant: "a b"', 2, '"a b" is no tenant name'],
-    ['users:\n  - name: a\n    tenant: a/b', 2, '"a/b" is no tenant name'],
-    ['users:\n  - name: ""', 2, 'no user name'],
+    ['users:\n  - tenant: a', 2, 'expected a string at "users.0.name"'],
+    ['users:\n  - name: a\n  - name: a', 3, 'duplicate user "a" in tenant "default"'],
+    ['users:\n  - name: a\n    tenant: "a b"', 2, '"a b" is not a valid tenant name'],
+    ['users:\n  - name: a\n    tenant: a/b', 2, '"a/b" is not a valid tenant name'],
+    ['users:\n  - name: ""', 2, 'not a valid user name'],
     ['users:\n  - name: a\n    superuser: yes please', 3, 'expected true or false'],
-    ['users:\n  - name: true', 2, 'quote what YAML takes for something else'],
+    ['users:\n  - name: true', 2, 'put the value in quotes'],
     ['users: []\nanonymous: maybe', 2, 'expected deny or allow'],
     ['users: [\n\n', 3, ''],
     ['users: []\nusers: []', 2, 'unique'],
@@ -72,10 +72,18 @@ acl:
     ['users: []\nacl:\n  rules:\n    - topics: a', 4, 'either "allow:" or "deny:"'],
     ['users: []\nacl:\n  rules:\n    - {allow: both, deny: both, topics: a}', 4, 'either "allow:" or "deny:"'],
     ['users: []\nacl:\n  rules:\n    - allow: read\n      topics: a', 4, 'expected publish or subscribe or both'],
-    ['users: []\nacl:\n  rules:\n    - allow: both', 4, 'expected a text at "acl.rules.0.topics"'],
+    ['users: []\nacl:\n  rules:\n    - allow: both', 4, 'expected a string at "acl.rules.0.topics"'],
     ['users: []\nacl:\n  rules:\n    - allow: both\n      topics: []', 5, 'at least one topic pattern'],
-    ['users: []\nacl:\n  rules:\n    - allow: both\n      topics: [a, "b/%z"]', 5, 'topic pattern "b/%z" holds "%z"'],
-    ['users: []\nacl:\n  rules:\n    - allow: both\n      topics: a#', 5, 'topic pattern "a#" is no topic filter'],
+    [
+      'users: []\nacl:\n  rules:\n    - allow: both\n      topics: [a, "b/%z"]',
+      5,
+      'topic pattern "b/%z" contains "%z"',
+    ],
+    [
+      'users: []\nacl:\n  rules:\n    - allow: both\n      topics: a#',
+      5,
+      'topic pattern "a#" is not a valid topic filter',
+    ],
   ])('%j: line %d, %s', (text, line, problem) => {
     const message = problemOf(text)
     expect(message).toContain(problem)
@@ -100,49 +108,55 @@ acl:
     expect(problemOf(text, parseAclFile)).toContain(problem)
   })
 
-  test.each(['password:hunter2', 'password: *hunter2', 'password: !hunter2 x'])('%s is not repeated', (field) => {
-    const message = problemOf(`users:\n  - { name: a, ${field} }`)
-    expect(message).toContain('line 2: ')
-    expect(message).not.toContain('hunter2')
-  })
+  test.each(['password:hunter2', '%s is not echoed in the error', 'password: !hunter2 x'])(
+    '%s is not repeated',
+    (field) => {
+      const message = problemOf(`users:\n  - { name: a, ${field} }`)
+      expect(message).toContain('line 2: ')
+      expect(message).not.toContain('hunter2')
+    },
+  )
 
-  test('a password in the clear is refused and not repeated', () => {
+  test('a plaintext password is refused and not echoed in the error', () => {
     const message = problemOf('users:\n  - { name: a, password: hunter2 }')
-    expect(message).toContain('the password of user "a" is no hash that can be read; make one with "flockmq passwd"')
+    expect(message).toContain('the password of user "a" is not a supported hash; create one with "flockmq passwd"')
     expect(message).not.toContain('hunter2')
   })
 
-  test('aliases that multiply are refused', () => {
+  test('exponential alias expansion is refused', () => {
     const levels = Array.from({ length: 9 }, (_, i) => `l${i + 1}: &l${i + 1} [${`*l${i},`.repeat(9)}]`).join('\n')
     expect(() => parseUsersFile(`users: []\nl0: &l0 [x]\n${levels}`, 'u.yml')).toThrow(BrokerError)
   })
 
-  test('a file of rules alone', () => {
+  test('a separate ACL file', () => {
     expect(parseAclFile('acl: { default: allow }', 'a.yml')).toEqual({ byDefault: 'allow', rules: [] })
     expect(problemOf('acl: {}\nusers: []', parseAclFile)).toContain('unknown key "users"')
-    expect(problemOf('{}', parseAclFile)).toContain('misses "acl:"')
+    expect(problemOf('{}', parseAclFile)).toContain('missing "acl:"')
   })
 })
 
 describe('lines of mosquitto_passwd', () => {
-  test('tenants by the same names that clients use', () => {
+  test('tenants use the same syntax as login names', () => {
     const text = `# users\n\nalice:${HASH}\r\nacme/bob:${HASH}\n`
     expect(isLineFormat(text)).toBe(true)
     expect([...parseUsersFile(text, 'u').users.keys()]).toEqual([userKey('default', 'alice'), userKey('acme', 'bob')])
   })
 
-  test.each(['users:\n  - name: a', 'users: []', '# a:$6$\nusers: []', '{users: []}', ''])('%j is none', (text) => {
-    expect(isLineFormat(text)).toBe(false)
-  })
+  test.each(['users:\n  - name: a', 'users: []', '# a:$6$\nusers: []', '{users: []}', ''])(
+    '%j is not in this format',
+    (text) => {
+      expect(isLineFormat(text)).toBe(false)
+    },
+  )
 
   test.each([
     [`a:${HASH}\nb`, 2, 'expected "user:hash"'],
     [`a:${HASH}\n:x`, 2, 'expected "user:hash"'],
-    [`a:${HASH}\n# b\nb:clear`, 3, 'the password of user "b" is no hash'],
-    [`a:${HASH}\na:${HASH}`, 2, 'is there twice'],
-    ['alice:secret', 1, 'the password of user "alice" is no hash'],
+    [`a:${HASH}\n# b\nb:clear`, 3, 'the password of user "b" is not a supported hash'],
+    [`a:${HASH}\na:${HASH}`, 2, 'duplicate user'],
+    ['alice:secret', 1, 'the password of user "alice" is not a supported hash'],
     [`a:${HASH}\nj\uFFFDrg:${HASH}`, 2, 'not valid UTF-8'],
-    [`a:${HASH}\n a b/c:${HASH}`, 2, 'no tenant name'],
+    [`a:${HASH}\n a b/c:${HASH}`, 2, 'not a valid tenant name'],
   ])('%#: line %d, %s', (text, line, problem) => {
     expect(problemOf(text)).toContain(`line ${line}: `)
     expect(problemOf(text)).toContain(problem)

@@ -25,7 +25,7 @@ test.each(['passwd', 'users.yml'])(
   },
 )
 
-test('a YAML file with rules that is truncated to nothing is not taken for an empty mosquitto file', async () => {
+test('a YAML file with rules that is truncated to nothing is not mistaken for an empty mosquitto file', async () => {
   const path = join(temporaryFolder(), 'users.conf')
   writeFileSync(path, 'users: []\nacl: { default: deny }\n')
   const logger = recordingLogger()

@@ -20,7 +20,7 @@ import { smallDisk } from '../kv/engine/small-disk.ts'
 import { ProcessNode, untilReal } from './process-node.ts'
 import { Talker } from './test-client.ts'
 
-// A real process on a disk that fails, hangs, fills up or lost something.
+// These tests run a real process on a disk that fails, hangs, fills up or has lost data.
 
 vi.setConfig({ testTimeout: 180_000 })
 
@@ -35,7 +35,7 @@ beforeAll(async () => {
 afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true, force: true }))
 
-/** Runs in the node: RocksDB's write does as a file says, `fail` or `hang`, as long as that is there. */
+/** Returns a preload script that makes RocksDB writes fail or hang while the file `order` contains `fail` or `hang`. */
 function diskPreload(order: string): string {
   return `
     import { existsSync, readFileSync } from 'node:fs'
@@ -50,14 +50,14 @@ function diskPreload(order: string): string {
     }`
 }
 
-/** A client of the node; with a session that stays. */
+/** Connects a client with a persistent session. */
 async function talk(node: ProcessNode, clientId: string): Promise<{ talker: Talker; present: boolean }> {
   const talker = new Talker(node.dial, untilReal)
   const { sessionPresent } = await talker.connect(clientId)
   return { talker, present: sessionPresent }
 }
 
-/** Publishes with QoS 1 and gives the reason code of the PUBACK. */
+/** Publishes with QoS 1, and returns the PUBACK's reason code. */
 async function publish(talker: Talker, id: number, payload: string, topic = 't'): Promise<number> {
   send(talker, id, payload, topic)
   return (await talker.expect('puback', id)).reasonCode ?? 0
@@ -67,7 +67,7 @@ function send(talker: Talker, messageId: number, payload: string, topic = 't'): 
   talker.send({ cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, messageId, properties: {} })
 }
 
-/** A node with a session `away` that is subscribed to `t` and not here, and a publisher. */
+/** Creates an offline session `away` that is subscribed to `t`, and returns a publisher. */
 async function withQueue(node: ProcessNode): Promise<Talker> {
   await node.start()
   const { talker: away } = await talk(node, 'away')
@@ -76,7 +76,7 @@ async function withQueue(node: ProcessNode): Promise<Talker> {
   return (await talk(node, 'publisher')).talker
 }
 
-/** All that waits for `away`, taken and acknowledged, up to `last`. */
+/** Receives and acknowledges the queue of `away` up to the message `last`. */
 async function takeAll(node: ProcessNode, last: string): Promise<string[]> {
   const { talker } = await talk(node, 'away')
   let acked = 0
@@ -94,7 +94,7 @@ async function takeAll(node: ProcessNode, last: string): Promise<string[]> {
 }
 
 describe('a write that the disk refuses', () => {
-  test('ends the process with one clear line, and what was acknowledged is there', async () => {
+  test('ends the process with one clear line, and acknowledged messages survive', async () => {
     const order = `${root}/order-fail`
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'], diskPreload(order))
     const talker = await withQueue(node)
@@ -110,9 +110,9 @@ describe('a write that the disk refuses', () => {
     expect((await takeAll(node, 'kept'))[0]).toBe('kept')
   })
 
-  test('so does a disk without any space, for LMDB', async () => {
+  test('ends the process if LMDB finds no free space', async () => {
     const order = `${root}/order-full`
-    // What the storage thread looks at before it writes.
+    // Fake the free space that the storage thread checks before it writes.
     const preload = `
       import fs from 'node:fs'
       import { syncBuiltinESMExports } from 'node:module'
@@ -132,7 +132,7 @@ describe('a write that the disk refuses', () => {
     expect(await takeAll(node, 'kept')).toEqual(['kept'])
   })
 
-  test('so does a log that may not grow', async () => {
+  test('ends the process if the write-ahead log cannot grow', async () => {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'])
     const talker = await withQueue(node)
     expect(await publish(talker, 1, 'kept')).toBe(0)
@@ -154,7 +154,7 @@ describe('a write that the disk refuses', () => {
   })
 })
 
-test('a write that hangs: what needs space is refused, then served again', async () => {
+test('while a write hangs, requests that need space are refused, and afterwards they are served again', async () => {
   const order = `${root}/order-hang`
   const node = new ProcessNode(newPath(), ['store.engine=rocksdb', 'store.hangMs=300'], diskPreload(order))
   const talker = await withQueue(node)
@@ -166,20 +166,20 @@ test('a write that hangs: what needs space is refused, then served again', async
   await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('not come back')
   expect(await publish(other, 1, 'refused')).toBe(0x97)
   expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
-  // What needs no disk goes on.
+  // Traffic that needs no disk continues.
   talker.send({ cmd: 'publish', topic: 'live', payload: 'now', qos: 0, retain: false, dup: false, properties: {} })
   expect((await live.expect('publish')).payload.toString()).toBe('now')
   rmSync(order)
   expect((await talker.expect('puback', 1)).reasonCode ?? 0).toBe(0)
   await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
-  // What comes within a second of a refusal fails too: its client may not have heard of that.
+  // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
   let id = 1
   await expect.poll(() => publish(other, ++id, 'after'), { timeout: 10_000 }).toBe(0)
   expect(await takeAll(node, 'after')).toEqual(['hangs', 'after'])
 })
 
-describe('a disk that lost something', () => {
-  /** A node killed after `publishes` acknowledged ones. */
+describe('a disk that has lost data', () => {
+  /** Returns a node that was killed after this many acknowledged publishes. */
   async function killed(publishes: number): Promise<ProcessNode> {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'])
     const talker = await withQueue(node)
@@ -196,15 +196,15 @@ describe('a disk that lost something', () => {
 
   test.each([
     [
-      'a log with other bytes in its middle',
+      'a log with corrupt bytes in the middle',
       (log: string) => {
         const data = readFileSync(log)
         data.fill(0xa5, data.length >> 1, (data.length >> 1) + 40)
         writeFileSync(log, data)
       },
     ],
-    ['a log that was cut', (log: string) => truncateSync(log, statSync(log).size >> 1)],
-  ])('%s is named and not served, unless the loss is accepted', async (_name, damage) => {
+    ['a truncated log', (log: string) => truncateSync(log, statSync(log).size >> 1)],
+  ])('%s is reported and refused, unless the loss is accepted', async (_name, damage) => {
     const node = await killed(60)
     damage(logOf(node))
     const named =
@@ -213,12 +213,12 @@ describe('a disk that lost something', () => {
     const start = await runCli(['start', '--data', node.data, ...free])
     expect([start.code, start.stdout]).toEqual([1, ''])
     expect(start.stderr).toMatch(named)
-    expect(start.stderr).toContain('acknowledged writes are lost; --accept-loss starts without them')
+    expect(start.stderr).toContain('acknowledged writes are lost; use --accept-loss to start without them')
     const check = await runCli(['check', node.data])
     expect([check.code, check.stdout]).toEqual([1, ''])
     expect(check.stderr).toMatch(named)
     await node.start(['--accept-loss'])
-    // What is left is a beginning of what was acknowledged.
+    // What remains is a prefix of the acknowledged messages.
     const { talker } = await talk(node, 'publisher')
     expect(await publish(talker, 1_000, 'last')).toBe(0)
     const payloads = await takeAll(node, 'last')
@@ -232,7 +232,7 @@ describe('a disk that lost something', () => {
 
   const payloadOf = (id: number) => `${id} `.padEnd(50_000, String(id))
 
-  /** A node, stopped, whose queue lies in tables; gives those, the longest first. */
+  /** Returns a stopped node whose queue is in SST files, and those files with the largest first. */
   async function tabled(): Promise<{ node: ProcessNode; tables: string[] }> {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb', 'store.memtableBytes=4MiB'])
     const talker = await withQueue(node)
@@ -246,7 +246,7 @@ describe('a disk that lost something', () => {
     return { node, tables: tables.sort((a, b) => statSync(b).size - statSync(a).size) }
   }
 
-  test('tables that are damaged all over are named, and the node does not start', async () => {
+  test('thoroughly corrupted SST files are reported, and the node does not start', async () => {
     const { node, tables } = await tabled()
     for (const path of tables) damageBytes(path, 1_000, 4_000)
     const free = ['log.level=error', 'cluster.port=0', 'rpc.port=0'].flatMap((text) => ['--set', text])
@@ -258,7 +258,7 @@ describe('a disk that lost something', () => {
     expect(check.stderr + check.stdout).toContain('Corruption: block checksum mismatch')
   })
 
-  test('one damaged block is named, and what it holds is never served', async () => {
+  test('one corrupted block is reported, and its data is never served', async () => {
     const { node, tables } = await tabled()
     for (const path of tables) damageBytes(path, statSync(path).size >> 1, 10_000_000)
     const heard: string[] = []
@@ -266,7 +266,7 @@ describe('a disk that lost something', () => {
     try {
       await node.start()
       heard.push(...(await takeAll(node, payloadOf(200))))
-      // Whatever else there is goes on.
+      // Other sessions keep working.
       const other = await talk(node, 'other')
       expect(await publish(other.talker, 1, 'fine', 'elsewhere')).toBe(0x10)
       told = node.output
@@ -284,7 +284,7 @@ describe('a disk that lost something', () => {
 })
 
 describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
-  test('growth is refused, acks and deletes are not; space that is freed means service, without a restart', async () => {
+  test('refuses growth but not acks or deletes, and recovers without a restart once space is freed', async () => {
     const path = smallDisk(800)
     if (path === null) return
     const node = new ProcessNode(path, [`store.engine=${engine}`])
@@ -312,14 +312,14 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect((await talker.expect('puback', 8)).reasonCode).toBe(0x97)
     talker.send({ cmd: 'subscribe', messageId: 9, subscriptions: [{ topic: 'more', qos: 1 }] })
     expect([...(await talker.expect('suback', 9)).granted]).toEqual([1])
-    // Acks, the queue of a session that returns, and leaving need none.
+    // Acknowledging, resuming a session's queue and disconnecting need no space.
     busy.send({ cmd: 'puback', messageId: unacknowledged.messageId!, reasonCode: 0 })
     busy.send({ cmd: 'unsubscribe', messageId: 10, unsubscriptions: ['b'] })
     expect([...((await busy.expect('unsuback', 10)).granted as number[])]).toEqual([0])
     expect(await takeAll(node, '5')).toEqual(['1', '2', '3', '4', '5'])
     rmSync(join(path, 'filler'))
     await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
-    // What comes within a second of a refusal fails too: its client may not have heard of that.
+    // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
     let id = 10
     await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 10_000 }).toBe(0)
     expect(await takeAll(node, 'again')).toEqual(['again'])
@@ -327,7 +327,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
   })
 })
 
-/** Writes a file until so many MiB are free. */
+/** Writes a file until only this many MiB are free. */
 function fillTo(path: string, freeMebibytes: number): void {
   const { bavail, bsize } = statfsSync(path)
   const bytes = Math.max(0, bavail * bsize - freeMebibytes * MIB)
@@ -336,7 +336,7 @@ function fillTo(path: string, freeMebibytes: number): void {
   try {
     writeFileSync(filler, new Uint8Array(bytes))
   } catch {
-    // As much as there was.
+    // The disk is already full.
   }
 }
 

@@ -12,7 +12,7 @@ import { Talker } from './test-client.ts'
 const root = mkdtempSync('/tmp/flockmq-check-')
 const data = `${root}/data`
 
-/** A node with a session, its queue and retained messages, killed. */
+/** Prepares a killed node with a session, its queue and retained messages. */
 beforeAll(async () => {
   await builtMain()
   const node = new ProcessNode(data)
@@ -31,7 +31,7 @@ beforeAll(async () => {
 afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true, force: true }))
 
-test('what a killed node left is read and counted, and the node starts again', async () => {
+test('checks and counts the records of a killed node, which then starts again', async () => {
   const { code, stdout, stderr } = await runCli(['check', data])
   expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
   const hostId = JSON.parse(readFileSync(`${data}/flockmq.json`, 'utf8')).hostId
@@ -48,7 +48,7 @@ test('what a killed node left is read and counted, and the node starts again', a
   await node.stop()
 }, 60_000)
 
-test('damage is named by its key, and the exit code tells', async () => {
+test('reports damage by key, and exits with an error code', async () => {
   const tally = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_TALLY)
   const engine = await RocksEngine.open({ path: `${data}/store` })
   const put = { type: 'put', key: tally, value: Buffer.of(9) } as const
@@ -61,11 +61,11 @@ test('damage is named by its key, and the exit code tells', async () => {
   const json = JSON.parse((await runCli(['check', data, '--json'])).stdout)
   expect(json.damage).toContainEqual({
     ...{ family: 'inbox', range: 'inbox-1', key: tally.toString('hex') },
-    reason: expect.stringContaining('a tally has version 9'),
+    reason: expect.stringContaining('a queue state record has version 9'),
   })
 }, 60_000)
 
-test('a database that lost what was durable is not read', async () => {
+test('refuses a database that has lost durable writes', async () => {
   const node = new ProcessNode(`${root}/lost`)
   await node.start()
   const talker = new Talker(node.dial, untilReal)
@@ -75,11 +75,11 @@ test('a database that lost what was durable is not read', async () => {
   const { code, stderr } = await runCli(['check', `${root}/lost`])
   expect(code).toBe(1)
   expect(stderr).toMatch(
-    /^flockmq: Cannot open the database .* acknowledged writes are lost; --accept-loss starts without them\n$/,
+    /^flockmq: Cannot open the database .* acknowledged writes are lost; use --accept-loss to start without them\n$/,
   )
 }, 60_000)
 
-test('a folder that is none, and one that holds no store', async () => {
+test('handles a directory that is not a data directory, and one without a store', async () => {
   mkdirSync(`${root}/other`)
   writeFileSync(`${root}/other/file`, '')
   for (const folder of [`${root}/other`, `${root}/missing`]) {

@@ -40,7 +40,7 @@ const TENANT = 'default' as TenantId
 const SLEEPER = inboxStart(TENANT, 'sleeper' as InboxId)
 const GROUP = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'b', ordered: false }))
 
-/** All records of a store, to be damaged. */
+/** A mutable copy of all records of a store, which tests corrupt. */
 class Records {
   readonly #families = new Map<Family, Map<string, Buffer>>()
 
@@ -62,7 +62,7 @@ class Records {
     return copy
   }
 
-  /** The one key that begins with `prefix` and passes; fails where there is none. */
+  /** Returns the key that begins with `prefix` and satisfies `passes`. Throws if there is none. */
   find(family: Family, prefix: Uint8Array | string, passes: (key: string) => boolean = () => true): Buffer {
     const start = typeof prefix === 'string' ? prefix : name(prefix)
     const key = [...this.#families.get(family)!.keys()].find((each) => each.startsWith(start) && passes(each))
@@ -87,7 +87,7 @@ class Records {
     for (const key of [...found.keys()]) if (key.startsWith(prefix)) found.delete(key)
   }
 
-  /** Flips bits of one byte of a value, counted from its end where negative. */
+  /** Flips bits in one byte of a value. A negative offset counts from the end. */
   flip(family: Family, key: Uint8Array, at: number, bits = 0xff): void {
     const value = Buffer.from(this.get(family, key))
     value[at < 0 ? value.length + at : at]! ^= bits
@@ -112,7 +112,7 @@ function name(key: Uint8Array): string {
   return Buffer.from(key).toString('latin1')
 }
 
-/** A key of what goes with the incarnation of an inbox. */
+/** Returns the key of a record that belongs to one incarnation of an inbox. */
 function part(records: Records, start: Uint8Array, kind: number): Buffer {
   const prefix = withKind(start, KIND_PARTS)
   return records.find('inbox', prefix, (key) => key.charCodeAt(prefix.length + 8) === kind)
@@ -120,7 +120,7 @@ function part(records: Records, start: Uint8Array, kind: number): Buffer {
 
 let healthy: Records
 
-/** A node that has something of everything, and is down. */
+/** Prepares a stopped node that has every kind of record. */
 beforeAll(async () => {
   const simulation = new Simulation(1)
   const { node } = simulation
@@ -144,7 +144,7 @@ beforeAll(async () => {
   giveLog(healthy, 'inbox-1')
 })
 
-/** As of a range that is not alone: three entries behind what is applied. */
+/** Gives a range a Raft log with three entries, as if it were replicated. */
 function giveLog(records: Records, range: string): void {
   const { index, term } = decodeState(records.get('raft', stateKey(range))).compacted
   for (let i = 1; i <= 3; i++) {
@@ -167,7 +167,7 @@ const delay = index(1)
 
 const CASES: [string, (records: Records) => void, string | RegExp][] = [
   ['a lost descriptor', (db) => db.delete('meta', descriptorKey('inbox', 'inbox-1')), 'has records and no descriptor'],
-  ['a range that begins too late', (db) => cut(db, { start: Buffer.from('m') }), 'No range holds the keys before'],
+  ['a range that starts too late', (db) => cut(db, { start: Buffer.from('m') }), 'No range holds the keys before'],
   ['a range that ends too soon', (db) => cut(db, { end: Buffer.from('m') }), 'No range holds the keys after'],
   [
     'two ranges on the same keys',
@@ -184,13 +184,13 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     (db) => db.put('meta', db.find('meta', 'inbox\0inbox-1\0s'), Buffer.of(1, 1)),
     /Answers go to \d+, the mark to 1$/,
   ],
-  ['answers that are none', (db) => db.flip('meta', db.find('meta', 'inbox\0inbox-1\0w'), 0), /^meta .*: /],
+  ['corrupt stored responses', (db) => db.flip('meta', db.find('meta', 'inbox\0inbox-1\0w'), 0), /^meta .*: /],
   ['a lost log entry', (db) => db.delete('raft', logEntry(db, 2)), /Entry \d+ follows on entry \d+/],
   ['a log that begins too late', (db) => db.delete('raft', logEntry(db, 1)), /begins with entry \d+ after \d+/],
   ['a cut log entry', (db) => db.put('raft', logEntry(db, 1), Buffer.of(1)), /^raft .*damaged/],
   ['a log without its state', (db) => db.delete('raft', Buffer.from('inbox-1\0s')), 'entries, and no state'],
   [
-    'a log of no range',
+    'a log without a range',
     (db) => db.put('raft', Buffer.from('inbox-7\0s'), Buffer.of(1, 1, 0, 1, 1, 1)),
     'no such range',
   ],
@@ -204,7 +204,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'is beyond the end, 1',
   ],
   [
-    'a log of a term to come',
+    'a log with a future term',
     (db) => {
       const { hardState, compacted } = decodeState(db.get('raft', stateKey('dist-1')))
       const later = { ...compacted, term: hardState.term + 1 }
@@ -217,60 +217,96 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     (db) => db.put('meta', Buffer.from('dist\0dist-1\0c'), Buffer.of(1, 0, 0, 0, 0, 0, 2)),
     'no voter',
   ],
-  ['a record of no service', (db) => db.put('meta', Buffer.from('dost\0d'), EMPTY), 'It names no service'],
+  ['a record of an unknown service', (db) => db.put('meta', Buffer.from('dost\0d'), EMPTY), 'It names no service'],
   ['a lost route', (db) => db.delete('dist', db.find('dist', 'default\0a/#')), 'The subscription has no route'],
   [
     'a lost route of a group',
     (db) => db.delete('dist', db.find('dist', 'default\0b')),
     'The group of the subscription',
   ],
-  ['a route of another time', (db) => db.flip('dist', db.find('dist', 'default\0a/#'), 8, 8), 'The route of the sub'],
+  [
+    'a route of another incarnation',
+    (db) => db.flip('dist', db.find('dist', 'default\0a/#'), 8, 8),
+    'The route of the sub',
+  ],
   ['a route with other options', (db) => db.flip('dist', db.find('dist', 'default\0a/#'), -1, 4), 'other options'],
   ['a route without a filter', (db) => db.put('dist', Buffer.from('default\0\0\x01n'), EMPTY), 'Cannot read a route'],
-  ['a lost queue entry', (db) => db.delete('inbox', part(db, SLEEPER, PART_ENTRY)), 'counts 4 messages, 3 are there'],
-  ['a queue entry of QoS 3', (db) => db.flip('inbox', part(db, SLEEPER, PART_ENTRY), 0, 2), 'has flags 3'],
-  ['a cut queue entry', (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY), Buffer.of(1)), 'a stored message'],
   [
-    'an entry of an ended session',
-    (db) => db.put('inbox', stray(db), Buffer.of(1)),
-    'There are remains of incarnation',
+    'a lost queue entry',
+    (db) => db.delete('inbox', part(db, SLEEPER, PART_ENTRY)),
+    'counts 4 messages, but 3 are stored',
   ],
+  ['a queue entry of QoS 3', (db) => db.flip('inbox', part(db, SLEEPER, PART_ENTRY), 0, 2), 'has invalid flags 3'],
+  ['a cut queue entry', (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY), Buffer.of(1)), 'a stored message'],
+  ['an entry of an ended session', (db) => db.put('inbox', stray(db), Buffer.of(1)), 'Keys of the ended incarnation'],
   [
     'a lost session',
     (db) => db.delete('inbox', withKind(SLEEPER, KIND_SESSION)),
-    'Of session and tally one is missing',
+    'The session record or the queue state is missing',
   ],
-  ['a lost tally', (db) => db.delete('inbox', withKind(SLEEPER, KIND_TALLY)), 'Of session and tally one is missing'],
+  [
+    'a lost tally',
+    (db) => db.delete('inbox', withKind(SLEEPER, KIND_TALLY)),
+    'The session record or the queue state is missing',
+  ],
   ['a tally that is cut', (db) => db.put('inbox', withKind(SLEEPER, KIND_TALLY), Buffer.of(1)), 'Cannot read a record'],
-  ['a lost subscription', (db) => db.delete('inbox', part(db, SLEEPER, PART_FILTER)), 'counts 2 filters, 1 are there'],
+  [
+    'a lost subscription',
+    (db) => db.delete('inbox', part(db, SLEEPER, PART_FILTER)),
+    'counts 2 filters, but 1 are stored',
+  ],
   ['a lost will', (db) => db.flip('inbox', withKind(SLEEPER, KIND_WILL), 0), 'it has version'],
   ['a lost timer of a session', (db) => db.delete('inbox', expiry(db)), 'Its timer "expiry" is not in the time index'],
   ['a lost timer of a will', (db) => db.delete('inbox', delay(db)), 'Its timer "will" is not in the time index'],
-  ['a timer with a value', (db) => db.put('inbox', expiry(db), Buffer.of(1)), 'A timer has no value'],
-  ['a will on its way of which nobody knows', (db) => db.put('inbox', firing(), will(db)), 'The wills on their way'],
-  ['lost numbers', (db) => db.flip('inbox', db.find('inbox', publisherKey(KIND_NUMBERS)), 0), 'it has version'],
-  ['a lost group', (db) => db.delete('inbox', withKind(GROUP, KIND_GROUP)), 'Of group and tally one is missing'],
+  ['a timer with a value', (db) => db.put('inbox', expiry(db), Buffer.of(1)), 'A timer has an unexpected value'],
+  ['an unregistered will in flight', (db) => db.put('inbox', firing(), will(db)), 'The pending wills do not match'],
+  [
+    'corrupt publish numbers',
+    (db) => db.flip('inbox', db.find('inbox', publisherKey(KIND_NUMBERS)), 0),
+    'it has version',
+  ],
+  [
+    'a lost group',
+    (db) => db.delete('inbox', withKind(GROUP, KIND_GROUP)),
+    'The group record or the queue state is missing',
+  ],
   [
     'a tally of another session',
     (db) => retally(db, SLEEPER, (tally) => tally.incarnation++),
-    'Session and tally are of two incarnations',
+    'The session record and the queue state have different incarnations',
   ],
-  ['a tally of too many bytes', (db) => retally(db, SLEEPER, (tally) => tally.bytes++), /counts \d+ bytes, \d+ are/],
-  ['a tally of marks', (db) => retally(db, SLEEPER, (tally) => tally.publishers++), 'counts 2 publishers, 1 are there'],
   [
-    'a queue that begins late',
+    'a byte count that is too high',
+    (db) => retally(db, SLEEPER, (tally) => tally.bytes++),
+    /counts \d+ bytes, but \d+ are/,
+  ],
+  [
+    'a publisher count that is too high',
+    (db) => retally(db, SLEEPER, (tally) => tally.publishers++),
+    'counts 2 publishers, but 1 are stored',
+  ],
+  [
+    'a queue head that is too high',
     (db) => retally(db, SLEEPER, (tally) => tally.head++),
-    'The queue begins at 2, an entry',
+    'The queue begins at 2, but an entry',
   ],
-  ['a queue that ends soon', (db) => retally(db, SLEEPER, (tally) => tally.tail--), 'The queue ends at 3, an entry is'],
-  ['a tally with an owner', (db) => retally(db, SLEEPER, (tally) => void (tally.attached = true)), 'one is attached'],
   [
-    'a will that waits, of a session with an owner',
+    'a queue tail that is too low',
+    (db) => retally(db, SLEEPER, (tally) => tally.tail--),
+    'The queue ends at 3, but an entry has',
+  ],
+  [
+    'a tally with an owner',
+    (db) => retally(db, SLEEPER, (tally) => void (tally.attached = true)),
+    'disagree on whether the session is attached',
+  ],
+  [
+    'a delayed will of an attached session',
     (db) => {
       retally(db, SLEEPER, (tally) => void (tally.attached = true))
       db.flip('inbox', withKind(SLEEPER, KIND_SESSION), 1, 1)
     },
-    'The will waits, and the session is attached',
+    'A will must have a due time if and only if its session is detached',
   ],
   [
     'a publish number from the future',
@@ -280,12 +316,20 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       const received = numbers.received.map((each) => ({ ...each, number: numbers.next }))
       db.put('inbox', key, encodeNumbers({ ...numbers, received }))
     },
-    'A publish number is above the next one',
+    'A publish number in use is not below the next number',
   ],
-  ['a group with entries of no member', (db) => db.put('inbox', assigned(db, 'nobody'), EMPTY), 'and is no member'],
-  ['a member with more than it knows', (db) => db.put('inbox', assigned(db, 'sleeper'), EMPTY), 'counts 0 entries, 1'],
   [
-    'a member with an entry that is gone',
+    'a group with entries of an unknown member',
+    (db) => db.put('inbox', assigned(db, 'nobody'), EMPTY),
+    'but is not a member',
+  ],
+  [
+    'a member with more entries than it counts',
+    (db) => db.put('inbox', assigned(db, 'sleeper'), EMPTY),
+    'counts 0 entries, but 1',
+  ],
+  [
+    'a member with an entry that is not queued',
     (db) => {
       db.put('inbox', assigned(db, 'sleeper'), EMPTY)
       db.delete('inbox', part(db, GROUP, PART_ENTRY))
@@ -293,18 +337,18 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'has an entry that is not in the queue',
   ],
   [
-    'a group that counts what came back',
+    'a group with a wrong count of returned entries',
     (db) => {
       const key = withKind(GROUP, KIND_GROUP)
       db.put('inbox', key, encodeGroup({ ...decodeGroup(db.get('inbox', key)), returned: 1 }))
     },
-    'The group counts 1 returned entries, 0 are there',
+    'The group counts 1 returned entries, but 0 are stored',
   ],
   ['an index among inboxes', (db) => db.put('inbox', Buffer.concat([SLEEPER, Buffer.of(0, 1)]), EMPTY), 'at the start'],
-  ['a head of the index that is none', (db) => db.flip('inbox', Buffer.of(0, 0), 0), 'it has version'],
+  ['a corrupt index header', (db) => db.flip('inbox', Buffer.of(0, 0), 0), 'it has version'],
   ['a will on a wildcard', (db) => retopic(db, withKind(SLEEPER, KIND_WILL)), 'The topic of the will is not valid'],
   [
-    'a will on its way to a wildcard',
+    'a will in flight to a wildcard',
     (db) => {
       db.put('inbox', firing(), will(db))
       retopic(db, firing())
@@ -312,9 +356,9 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     'The topic of the will is not valid',
   ],
   [
-    'a will on its way without a number',
+    'a will in flight without a number',
     (db) => db.put('inbox', firing().subarray(0, -1), will(db)),
-    'on its way is not',
+    'pending will is malformed',
   ],
   [
     'a will without a session',
@@ -322,36 +366,48 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       db.delete('inbox', withKind(SLEEPER, KIND_SESSION))
       db.delete('inbox', withKind(SLEEPER, KIND_TALLY))
     },
-    'There is a will, and no session',
+    'A will is stored without a session',
   ],
-  ['a part that is cut', (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY).subarray(0, -8), EMPTY), 'is cut short'],
   [
-    'a queue entry of a short number',
-    (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY).subarray(0, -1), Buffer.of(18)),
-    'The key of a queue entry is not one',
+    'a part that is cut',
+    (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY).subarray(0, -8), EMPTY),
+    'The key is truncated',
   ],
-  ['an unknown part of an inbox', (db) => db.put('inbox', unknownPart(db), EMPTY), 'Its part 9 is not known'],
+  [
+    'a queue entry with a short sequence number',
+    (db) => db.put('inbox', part(db, SLEEPER, PART_ENTRY).subarray(0, -1), Buffer.of(18)),
+    'The key of a queue entry is malformed',
+  ],
+  ['an unknown part of an inbox', (db) => db.put('inbox', unknownPart(db), EMPTY), 'Unknown key part 9'],
   [
     'a session that is a group as well',
     (db) => db.put('inbox', withKind(SLEEPER, KIND_GROUP), db.get('inbox', withKind(GROUP, KIND_GROUP))),
-    'A session is no group',
+    'A session inbox has a group record',
   ],
   [
     'a group that is a session as well',
     (db) => db.put('inbox', withKind(GROUP, KIND_SESSION), db.get('inbox', withKind(SLEEPER, KIND_SESSION))),
-    'A group has no session',
+    'A group inbox has a session record',
   ],
-  ['a record of no inbox', (db) => db.put('inbox', Buffer.from('junk'), EMPTY), 'The key names no inbox'],
-  ['an unknown record of an inbox', (db) => db.put('inbox', withKind(SLEEPER, 9), EMPTY), 'Its kind 9 is not known'],
-  ['a lost retained message', (db) => db.delete('retain', topicKey(TENANT, 'r/1')), 'The books count 2 messages'],
-  ['a lost end of a retained message', (db) => db.delete('retain', timeIndex(db)), 'Its end is not in the time index'],
-  ['a slot that is none', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'a slot has kind 254'],
-  ['a retained message on a wildcard', (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY), 'a slot has kind'],
-  ['lost counters of a tenant', (db) => db.delete('retain', db.find('retain', Buffer.of(0, 1))), 'count 0 messages'],
+  ['a record without an inbox', (db) => db.put('inbox', Buffer.from('junk'), EMPTY), 'The key contains no inbox'],
+  ['an unknown record of an inbox', (db) => db.put('inbox', withKind(SLEEPER, 9), EMPTY), 'Unknown record kind 9'],
   [
-    'counters of a tenant who has nothing',
+    'a lost retained message',
+    (db) => db.delete('retain', topicKey(TENANT, 'r/1')),
+    'The usage index counts 2 messages',
+  ],
+  [
+    'a lost expiry of a retained message',
+    (db) => db.delete('retain', timeIndex(db)),
+    'Its expiry is missing from the time index',
+  ],
+  ['a slot of an unknown kind', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'a slot has kind 254'],
+  ['a retained message on a wildcard', (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY), 'a slot has kind'],
+  ['lost counters of a tenant', (db) => db.delete('retain', db.find('retain', Buffer.of(0, 1))), 'counts 0 messages'],
+  [
+    'counters of a tenant without messages',
     (db) => db.put('retain', Buffer.from('\0\x01other\x01'), Buffer.of(1, 9)),
-    'count 1 messages of 9 bytes, 0 messages',
+    'counts 1 messages of 9 bytes, but 0 messages',
   ],
 ]
 
@@ -367,7 +423,7 @@ function retally(db: Records, start: Uint8Array, change: (tally: Tally) => void)
   db.put('inbox', key, encodeTally(tally))
 }
 
-/** The first entry of the group's queue as one of a member. */
+/** Returns the key that assigns the first entry of the group's queue to a member. */
 function assigned(db: Records, member: string): Buffer {
   const key = part(db, GROUP, PART_ENTRY)
   const prefix = Buffer.from(key.subarray(0, GROUP.length + 10))
@@ -387,7 +443,7 @@ function unknownPart(db: Records): Buffer {
   return key
 }
 
-/** Gives a will a topic that nobody can publish to. */
+/** Gives a will an invalid topic. */
 function retopic(db: Records, key: Uint8Array): void {
   const stored = decodeWill(db.get('inbox', key))
   db.put('inbox', key, encodeWill({ ...stored, message: { ...stored.message, topic: '+' } }))
@@ -409,18 +465,18 @@ function timeIndex(db: Records): Buffer {
   return db.find('retain', Buffer.of(0, 2))
 }
 
-test('a store in which nothing is damaged', async () => {
+test('an intact store passes the check', async () => {
   expect(damageOf(await healthy.engine())).toEqual([])
 })
 
-/** A service's logic on a store, without a node around it. */
+/** The services' coprocessors, run on a store without a node. */
 const SERVICES = {
   dist: [routeCoprocessor, Buffer.from('default\0b')],
   inbox: [inboxCoprocessor, inboxStart(TENANT, 'publisher' as InboxId)],
   retain: [retainCoprocessor, topicKey(TENANT, 'r/1')],
 } as const
 
-test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('ranges of %s that are split', async (service) => {
+test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('split ranges of %s pass the check', async (service) => {
   const world = new World({ seed: 1 })
   const machine = world.process('store')
   const engine = machine.disk('store')
@@ -435,7 +491,7 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('ranges of %s that
   await world.resolve(store.split(service, key))
   store.abandon()
   machine.crash({})
-  // The parts count and index anew when they are served: until then nothing is missing.
+  // The new ranges rebuild their counters and indexes when they are next served, so their absence is not damage.
   const left = machine.disk('store')
   expect(damageOf(left)).toEqual([])
   const clock = world.process('next').clock()
@@ -450,7 +506,7 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('ranges of %s that
   await world.resolve(next.close())
 })
 
-describe('damage is named', () => {
+describe('damage is reported', () => {
   test.each(CASES)('%s', async (_name, damage, reason) => {
     const records = healthy.clone()
     damage(records)

@@ -1,6 +1,9 @@
 import { topicMatches } from '../../src/base/topic.ts'
 
-/** How a publish ended: `ok` = acknowledged, `failed` = refused with a reason code, `unknown` = no answer came. */
+/**
+ * The outcome of a publish: `ok` if acknowledged, `failed` if refused with a reason code, `unknown` if there was no
+ * response.
+ */
 export type Outcome = 'ok' | 'unknown' | 'failed'
 
 /** One application message of one publisher, however often it was sent. */
@@ -10,28 +13,28 @@ export interface Publish {
   publisher: string
   topic: string
   qos: 1 | 2
-  /** Position among all publishes of its publisher, in the order of their first sending. */
+  /** Its position among its publisher's publishes, in the order in which they were first sent. */
   number: number
   sentMs: number
-  /** Of PUBACK or PUBREC; null = never. */
+  /** When the PUBACK or PUBREC arrived, or null if none did. */
   answeredMs: number | null
   outcome: Outcome
-  /** Times it went out: above 1 the broker may hold a second QoS 1 copy by right. */
+  /** How often it was sent. Above 1, the broker may legitimately store a QoS 1 message twice. */
   sends: number
-  /** The connections that it went out on, where there are several nodes. */
+  /** The connections on which it was sent. Recorded only in a cluster. */
   ways?: Way[]
 }
 
-/** A connection of a client, as it saw it. */
+/** One connection of a client, from the client's point of view. */
 export interface Way {
   node: string
-  /** Its CONNECT. */
+  /** When the CONNECT was sent. */
   dialledMs: number
-  /** Its CONNACK. */
+  /** When the CONNACK arrived. */
   acceptedMs: number
 }
 
-/** A message as a client's application sees it: after QoS 2 was told apart by packet id. */
+/** A message as the client's application sees it, after QoS 2 deduplication by packet id. */
 export interface Delivery {
   session: string
   id: string
@@ -39,35 +42,37 @@ export interface Delivery {
   qos: 0 | 1 | 2
   dup: boolean
   packetId: number
-  /** Counts the connections of its session. */
+  /** The sequence number of the connection within its session. */
   connection: number
   atMs: number
-  /** Of the subscriber, where there are several. */
+  /** The subscriber's node. Recorded only in a cluster. */
   node?: string
 }
 
-/** A session that is to get everything of `filter` that is sent after `sinceMs`, and in order. */
+/** A session that must receive, in order, every message on `filter` that is sent after `sinceMs`. */
 export interface Session {
   name: string
   filter: string
-  /** Of the SUBACK. */
+  /** When the SUBACK arrived. */
   sinceMs: number
-  /** What is sent before may be missing, where the session is not persistent. Default `sinceMs`. */
+  /** For a transient session, messages sent before this time may be missing. Defaults to `sinceMs`. */
   dueMs?: number
-  /** Of a shared group: the sessions that get it all together, each message one of them. */
+  /** For a shared subscription, the member sessions. Each message must reach one of them. */
   members?: readonly string[]
 }
 
-/** All that clients of one run saw, in the order in which they saw it. */
+/** Everything that the clients of one run observed, in order. */
 export interface History {
   publishes: Publish[]
   deliveries: Delivery[]
   sessions: Session[]
-  /** What a client saw that needs no other's knowledge: see {@link Anomaly}. */
+  /** Violations that a single client detected by itself: see {@link Anomaly}. */
   anomalies: Anomaly[]
 }
 
-/** `session-lost`: CONNACK without Session Present. `protocol`: an answer to nothing, a packet id in use twice. */
+/**
+ * `session-lost`: a CONNACK without Session Present. `protocol`: an unsolicited acknowledgement or a reused packet id.
+ */
 export interface Anomaly {
   kind: 'session-lost' | 'protocol'
   session: string
@@ -75,19 +80,22 @@ export interface Anomaly {
 }
 
 /**
- * `lost`: acknowledged and never delivered. `doubled`: QoS 2, delivered twice. `order`: of one publisher, topic and QoS,
- * the later one came first. `ghost`: never published, or with another topic. `unmarked`: QoS 1, sent once, delivered
- * again without DUP [MQTT-3.3.1-1]. `resend-order`: repeated in another order than first sent [MQTT-4.6.0-1].
+ * - `lost`: acknowledged but never delivered.
+ * - `doubled`: a QoS 2 message was delivered twice.
+ * - `order`: two messages of the same publisher, topic and QoS arrived out of order.
+ * - `ghost`: never published, or delivered with another topic.
+ * - `unmarked`: a QoS 1 message that was sent once was redelivered without DUP [MQTT-3.3.1-1].
+ * - `resend-order`: messages were resent in a different order than they were first sent [MQTT-4.6.0-1].
  */
 export interface Violation {
   kind: 'lost' | 'doubled' | 'order' | 'ghost' | 'unmarked' | 'resend-order' | Anomaly['kind']
   session: string
   detail: string
-  /** Of `order`. */
+  /** The details of an `order` violation. */
   overtaken?: Overtaken
 }
 
-/** `late` came, at last, as `delivery`: after `later`, which had been published after it. */
+/** `late` arrived as `delivery`, after `later`, although it had been published first. */
 export interface Overtaken {
   late: Publish
   delivery: Delivery
@@ -99,9 +107,10 @@ export function newHistory(): History {
 }
 
 /**
- * Judges a history whose sessions were drained: every promise of an acknowledgement, whatever was killed meanwhile.
+ * Checks that every acknowledged message was delivered as MQTT guarantees, whatever crashed meanwhile. All sessions
+ * must have been drained. The checker knows only MQTT, and nothing about the broker's internals.
  *
- * A refused publish promises nothing either way: an inbox may have it although another one had not.
+ * A refused publish may or may not be delivered, because one inbox may have stored it while another failed.
  */
 export function check(history: History): Violation[] {
   const violations: Violation[] = [...history.anomalies]
@@ -111,14 +120,14 @@ export function check(history: History): Violation[] {
     const deliveries = history.deliveries.filter((delivery) => members.includes(delivery.session))
     const known = deliveries.filter((delivery) => isKnown(delivery, published, violations))
     violations.push(...findLost(session, history.publishes, known), ...findRepeated(session, known, published))
-    // A group promises no order among its members.
+    // A shared subscription guarantees no order across its members.
     if (session.members !== undefined) continue
     violations.push(...findDisorder(session, known, published), ...findResendDisorder(session, known))
   }
   return violations
 }
 
-/** Publishes that a session must have got; for those who wait for a run to end. */
+/** Returns the publishes that a session must receive. Tests use it to wait for the end of a run. */
 export function owed({ filter, sinceMs, dueMs = sinceMs }: Session, publishes: readonly Publish[]): Publish[] {
   return publishes.filter(
     ({ outcome, sentMs, topic }) => outcome === 'ok' && sentMs >= dueMs && topicMatches(filter, topic),
@@ -162,9 +171,9 @@ function findRepeated(
     const detail = `${id}, ${at(before)}, then ${at(delivery)}`
     const { sends, qos: publishQos } = published.get(id)!
     if (qos === 2) violations.push({ kind: 'doubled', session: session.name, detail })
-    // What a member of a group did not acknowledge is anybody's, and to whoever gets it then it is new.
+    // A message that one member did not acknowledge may go to another, for which it is not a duplicate.
     else if (session.members !== undefined) continue
-    // A QoS 2 publish is known again by its number, however often it was sent.
+    // A resent QoS 2 publish is deduplicated by the broker, however often it was sent.
     else if (!dup && (sends === 1 || publishQos === 2)) {
       violations.push({ kind: 'unmarked', session: session.name, detail })
     }
@@ -172,7 +181,7 @@ function findRepeated(
   return violations
 }
 
-/** By the first time that each message came: a repetition may come late [MQTT 5.0 4.6, non-normative]. */
+/** Checks the order of first deliveries only, because a duplicate may arrive late (MQTT 5.0 4.6, non-normative). */
 function findDisorder(
   session: Session,
   deliveries: readonly Delivery[],
@@ -186,13 +195,13 @@ function findDisorder(
     if (seen.has(id)) continue
     seen.add(id)
     const publish = published.get(id)!
-    // Sent before the SUBACK: it may come when it is sent again.
+    // A message first sent before the SUBACK may be delivered only when it is resent.
     if (publish.sentMs < session.sinceMs) continue
     const stream = `${publish.publisher}\0${publish.topic}\0${publish.qos}`
     const before = newest.get(stream)
     if (before === undefined || before.number < publish.number) newest.set(stream, publish)
     else {
-      const detail = `${told(publish)} came after ${told(before)}`
+      const detail = `${describePublish(publish)} came after ${describePublish(before)}`
       const overtaken = { late: publish, delivery, later: before }
       violations.push({ kind: 'order', session: session.name, detail, overtaken })
     }
@@ -200,10 +209,10 @@ function findDisorder(
   return violations
 }
 
-/** What a new connection repeats, under the packet ids of old, comes in the order of old. */
+/** Checks that a new connection resends messages, with their old packet ids, in their original order. */
 function findResendDisorder(session: Session, deliveries: readonly Delivery[]): Violation[] {
   const violations: Violation[] = []
-  /** Place of the first sending, by packet id and message. */
+  /** The position of the first delivery, by packet id and message. */
   const places = new Map<string, number>()
   let connection = -1
   let last = -1
@@ -214,7 +223,7 @@ function findResendDisorder(session: Session, deliveries: readonly Delivery[]): 
     }
     const name = `${delivery.packetId} ${delivery.id}`
     const before = places.get(name)
-    // On one connection it is another sending, of what its publisher repeated: the same free packet id by chance.
+    // On the same connection, this is a new delivery of a resent publish that happens to reuse a free packet id.
     if (before === undefined || deliveries[before]!.connection === connection) {
       places.set(name, place)
       return
@@ -228,7 +237,7 @@ function findResendDisorder(session: Session, deliveries: readonly Delivery[]): 
   return violations
 }
 
-function told({ id, topic, qos, outcome, sends, sentMs }: Publish): string {
+function describePublish({ id, topic, qos, outcome, sends, sentMs }: Publish): string {
   return `${id} (${topic}, QoS ${qos}, ${outcome}, sent ${sends} times, first at ${ms(sentMs)})`
 }
 

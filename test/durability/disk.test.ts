@@ -7,7 +7,7 @@ import { damageOf, type SimulatedNodeOptions } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 
 interface Run {
-  /** On the disk, after the crashes. */
+  /** What `flockmq check` finds on the disk after the crashes. */
   damage: string[]
   history: History
   violations: Violation[]
@@ -15,14 +15,14 @@ interface Run {
   acknowledged: number
 }
 
-// Simulated time costs little; a busy machine costs more.
+// Simulated time is cheap, but the timeout must allow for a busy machine.
 vi.setConfig({ testTimeout: 120_000 })
 
 type RunOptions = Omit<SimulatedNodeOptions, 'world'>
 
 const ROUNDS = 4
 
-/** Crashes the node at random moments while clients publish, then drains all sessions and judges. */
+/** Crashes the node at random moments while clients publish, then drains all sessions and checks the history. */
 async function run(seed: number, options: RunOptions = {}): Promise<Run> {
   const { world, node, history, surroundings, until } = new Simulation(seed, options)
   const fleet = new Fleet(surroundings, until)
@@ -40,7 +40,7 @@ async function run(seed: number, options: RunOptions = {}): Promise<Run> {
     crash()
     await world.run(world.random.float() * 50)
     node.start()
-    // At times it dies again while it starts.
+    // Sometimes crash the node again during startup.
     if (world.random.below(4) > 0) continue
     await world.run(world.random.float() * 20)
     crash()
@@ -52,7 +52,7 @@ async function run(seed: number, options: RunOptions = {}): Promise<Run> {
   return { damage, history, violations: check(history), health, acknowledged: fleet.acknowledged }
 }
 
-test.each(seeds(20))('a disk that loses what was not synced loses nothing acknowledged, seed %i', async (seed) => {
+test.each(seeds(20))('losing unsynced writes loses no acknowledged message, seed %i', async (seed) => {
   const { violations, damage, health, acknowledged } = await run(seed)
   expect(violations).toEqual([])
   expect(damage).toEqual([])
@@ -60,10 +60,10 @@ test.each(seeds(20))('a disk that loses what was not synced loses nothing acknow
   expect(acknowledged).toBeGreaterThan(20)
 })
 
-describe('negative controls: the same clients and the same checker find', () => {
+describe('negative controls: the same clients and checker detect', () => {
   const bad: [string, RunOptions][] = [
     ['a broker that acknowledges before the disk has it', { wrap: (disk) => new HastyDisk(disk), loss: {} }],
-    ['a tenant whose publishers are answered at once', { settings: { durability: 'none' } }],
+    ['a tenant with durability none', { settings: { durability: 'none' } }],
     ['a disk that lies about what it synced', { loss: { tornDurable: 3 } }],
   ]
   test.each(bad)('%s', async (_name, options) => {

@@ -1,12 +1,15 @@
 import { mustConnect, type Stage } from './stage.ts'
 
-/** One that ends while the node is down or soon after, one that lives on, one that ends with its connection. */
+/**
+ * The short expiry interval, which ends while the node is down or soon after. Other sessions never expire, or expire at
+ * once.
+ */
 const SHORT_SECONDS = 1
 const LONG_SECONDS = 1_000
 
 /**
- * Sessions that were connected, or had left, when the node died: those whose time is over are gone, with their
- * subscriptions, and the others are there. Gives what is wrong.
+ * Checks sessions that were online or offline when the node crashed. Expired ones must be gone, with their
+ * subscriptions, and the others must survive. Returns the violations.
  */
 export async function expiryScenario(stage: Stage): Promise<string[]> {
   const wrong: string[] = []
@@ -26,7 +29,7 @@ export async function expiryScenario(stage: Stage): Promise<string[]> {
   }
   await stage.crash()
   await stage.start()
-  // A held session is let go at the start: its time runs from then on, at the latest.
+  // A session that was online is detached at startup, so its expiry interval runs from then at the latest.
   await stage.pause(SHORT_SECONDS * 1_000 + 500)
   await stage.crash()
   await stage.start()
@@ -38,7 +41,7 @@ export async function expiryScenario(stage: Stage): Promise<string[]> {
     if (present) {
       await stage.until(() => talker.payloads.length > 0, 10_000)
       if (talker.payloads.join() !== name) wrong.push(`${name}: its subscription gave "${talker.payloads.join()}"`)
-    } else if (talker.payloads.length > 0) wrong.push(`${name}: a queue of the session before is there`)
+    } else if (talker.payloads.length > 0) wrong.push(`${name}: the queue of the previous session still exists`)
     talker.drop()
   }
   return wrong

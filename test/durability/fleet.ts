@@ -4,26 +4,26 @@ import type { Peer, Surroundings } from './peer.ts'
 import { Publisher } from './publisher.ts'
 import { Subscriber } from './subscriber.ts'
 
-/** Waits until the condition holds; gives up after `msMax`, and says whether it did hold. */
+/** Waits up to `msMax` for a condition, and returns whether it became true. */
 export type Until = (condition: () => boolean, msMax?: number) => Promise<boolean>
 
 const TOPICS = ['t/a', 't/b'] as const
 const GROUP_FILTER = '$share/g/t/#'
 const WINDOW = 12
-/** So many deliveries in so long are progress, in milliseconds. */
+/** The number of deliveries, and the period in ms, that count as progress. */
 const PROGRESS = 50
 const PROGRESS_MS = 20_000
 
 /**
- * The clients of a run: publishers of QoS 1 and 2, and sessions of three kinds: who stays, who comes and goes, and who
- * comes back only at the end; two of them share a group.
+ * The clients of a run: QoS 1 and 2 publishers, and three kinds of subscriber. Some stay connected, some reconnect
+ * repeatedly, and some return only at the end. Two of them form a shared subscription.
  */
 export class Fleet {
   readonly publishers: Publisher[]
   readonly stayers: Subscriber[]
   readonly flappers: Subscriber[]
   readonly sleepers: Subscriber[]
-  /** Of a shared group: one that stays, one that comes and goes. */
+  /** The members of the shared subscription: one that stays connected and one that reconnects repeatedly. */
   readonly members: Subscriber[]
   readonly #around: Surroundings
   readonly #until: Until
@@ -55,7 +55,7 @@ export class Fleet {
     return this.publishers.reduce((sum, { acknowledged }) => sum + acknowledged, 0)
   }
 
-  /** All subscribe, then the sleepers leave, then the publishers come. */
+  /** Subscribes all sessions, disconnects those that return only at the end, and then connects the publishers. */
   async start(): Promise<void> {
     for (const subscriber of this.subscribers) subscriber.join()
     await this.#must(() => this.subscribers.every(({ subscribed }) => subscribed), 'all subscribe')
@@ -75,7 +75,7 @@ export class Fleet {
     await this.#must(more, `${count} publishes are acknowledged`)
   }
 
-  /** Something that clients do: a connection breaks, a session goes or comes. */
+  /** Performs a random client action: drops a connection, or disconnects or reconnects a session. */
   disturb(): void {
     const { random } = this.#around
     const peers: Peer[] = [...this.publishers, ...this.stayers]
@@ -86,28 +86,31 @@ export class Fleet {
     }
   }
 
-  /** No more publishes; every session comes back and takes all it is owed, or as much as there is. */
+  /**
+   * Stops publishing, reconnects every session, and waits until each has received what it is owed or nothing more
+   * arrives.
+   */
   async drain(): Promise<void> {
     for (const publisher of this.publishers) publisher.budget = 0
     const idle = () => this.publishers.every((publisher) => publisher.idle)
     await this.#must(idle, 'all publishes are answered')
     const { publishes, sessions, deliveries } = this.#around.history
     const before = publishes.length
-    // What comes last in every queue: who has it has all that is still there.
+    // These messages are last in every queue, so a session that has them has received everything that was stored.
     for (const publisher of this.publishers) publisher.produceLast()
     await this.#must(idle, 'the last publishes are answered')
     for (const subscriber of this.subscribers) subscriber.join()
     const last = publishes.slice(before)
     const dues = sessions.map((session) => {
       const getters = this.subscribers.filter(({ clientId }) => (session.members ?? [session.name]).includes(clientId))
-      // What comes last to one member may overtake what another one has yet to take.
+      // The last message to one member may overtake messages that another member has yet to receive.
       return { getters, due: [...owed(session, session.members === undefined ? last : publishes)] }
     })
     const hasAll = ({ getters, due }: (typeof dues)[number]) => {
       while (due.length > 0 && getters.some(({ got }) => got.has(due.at(-1)!.id))) due.pop()
       return due.length === 0
     }
-    // However slow they are: as long as something comes, more may come.
+    // Keep waiting for as long as deliveries make progress, however slowly.
     for (let seen = -1; seen < deliveries.length && !dues.every(hasAll); ) {
       seen = deliveries.length
       await this.#until(() => dues.every(hasAll) || deliveries.length >= seen + PROGRESS, PROGRESS_MS)
@@ -119,7 +122,7 @@ export class Fleet {
     if (await this.#until(condition)) return
     const { publishes } = this.#around.history
     throw new Error(
-      `It never came to that ${what}: ${this.acknowledged} of ${publishes.length} publishes are acknowledged`,
+      `Timed out waiting until ${what}: ${this.acknowledged} of ${publishes.length} publishes are acknowledged`,
     )
   }
 
@@ -128,7 +131,7 @@ export class Fleet {
   }
 }
 
-/** A number from 0 to `max`, mostly a small one. */
+/** Returns a random number from 0 to `max`, biased towards small ones. */
 export function skewed(random: Random, max: number): number {
   return Math.floor(random.float() ** 2 * (max + 1))
 }

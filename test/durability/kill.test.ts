@@ -10,14 +10,14 @@ import { ProcessStage, untilReal } from './process-node.ts'
 import { retainScenario } from './retain-scenario.ts'
 import { WillScenario } from './will-scenario.ts'
 
-/** Kills of the long run; fifty are asked for by hand. */
+/** The number of kills. Set ROUNDS=50 for a long run, SEED=n for another seed, and ENGINE=lmdb for that engine. */
 const ROUNDS = Number(process.env.ROUNDS ?? 4)
 const SEED = Number(process.env.SEED ?? 1)
-/** Of the store. */
+/** The storage engine. */
 const ENGINE = process.env.ENGINE ?? 'auto'
-/** Publishes that are acknowledged between two kills, at most. */
+/** Maximum acknowledged publishes between two kills. */
 const PUBLISHES_MAX = 600
-/** What a round may take on a busy machine. */
+/** The time limit of one round, allowing for a busy machine. */
 const ROUND_MS_MAX = 40_000
 
 const folder = mkdtempSync('/tmp/flockmq-kill-')
@@ -35,7 +35,7 @@ afterEach(endAll)
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 test(
-  `after ${ROUNDS} times kill -9 nothing acknowledged is lost, QoS 2 is not doubled, order holds, seed ${SEED}`,
+  `${ROUNDS} rounds of kill -9 lose no acknowledged message, duplicate no QoS 2 message and keep the order, seed ${SEED}`,
   async () => {
     const { node, surroundings } = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
     const { random, history } = surroundings
@@ -48,7 +48,7 @@ test(
       await delay(random.float() * 5)
       await node.kill()
       await node.spawn()
-      // At times it dies again while it starts.
+      // Sometimes kill the node again during startup.
       if (random.below(4) === 0) {
         await delay(random.float() * 400)
         await node.kill()
@@ -71,7 +71,7 @@ test(
   ROUNDS * ROUND_MS_MAX + 30_000,
 )
 
-test('wills that are due come once over kill -9', async () => {
+test('due wills are published once across kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   const scenario = new WillScenario(stage)
@@ -80,14 +80,14 @@ test('wills that are due come once over kill -9', async () => {
   expect(stage.node.errors).toBe('')
 }, 120_000)
 
-test('sessions end in their time over kill -9', async () => {
+test('sessions expire on time across kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await expiryScenario(stage)).toEqual([])
   expect(stage.node.errors).toBe('')
 }, 60_000)
 
-test('retained messages stay as they were acknowledged over kill -9', async () => {
+test('acknowledged retained messages survive kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await retainScenario(stage, 2)).toEqual([])

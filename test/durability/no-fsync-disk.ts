@@ -1,6 +1,6 @@
 import type { Batch, Engine } from '../../src/kv/engine/engine.ts'
 
-/** Answers when a batch can be read, and syncs it behind the caller's back: what an acknowledgement must not do. */
+/** A deliberately unsafe engine for negative controls. It resolves a batch once it is readable, and syncs it later. */
 export class HastyDisk implements Engine {
   readonly persistent = true
   readonly #disk: Engine

@@ -14,16 +14,19 @@ import type { Anomaly, History, Way } from './checker.ts'
 /** A client's end of a connection. */
 export interface Link {
   write(bytes: Buffer): void
-  /** Closes at once; `onClose` follows. */
+  /** Closes the connection immediately. `onClose` is called afterwards. */
   destroy(): void
-  /** That it leads to, where there are several. */
+  /** The node at the other end. Set only in a cluster. */
   readonly node?: string
 }
 
-/** Opens a connection. The handlers are called later, `onClose` once: also where nobody listens. */
+/**
+ * Opens a connection. The handlers are called asynchronously, and `onClose` exactly once, even if the connection is
+ * refused.
+ */
 export type Dial = (handlers: { onData: (bytes: Buffer) => void; onClose: () => void }) => Link
 
-/** What all clients of a run share. */
+/** The environment that all clients of a run share. */
 export interface Surroundings {
   dial: Dial
   history: History
@@ -42,9 +45,9 @@ export interface PeerOptions {
   receiveMaximum?: number
   /** The session ends with its connection. Default false. */
   transient?: boolean
-  /** Until it dials again after a connection broke, at most, ms. Default 20. */
+  /** The maximum delay before it reconnects, in ms. Default 20. */
   redialMsMax?: number
-  /** A connection that has not said anything for so long is given up, ms. Default never. */
+  /** A connection that has been silent for this long is closed, in ms. Default: no timeout. */
   patienceMs?: number
 }
 
@@ -52,9 +55,9 @@ const REDIAL_MS_MAX = 20
 const NEVER_SECONDS = 0xffffffff
 
 /**
- * A client with a persistent session that wants to be connected, and dials again until it is.
+ * A client with a persistent session that reconnects automatically.
  *
- * Its bytes are made and read by `mqtt-packet`, so that a mistake in the broker's codec does not hide itself.
+ * It encodes and decodes packets with `mqtt-packet`, so that a bug in the broker's codec cannot mask itself.
  */
 export abstract class Peer {
   readonly clientId: string
@@ -62,7 +65,7 @@ export abstract class Peer {
   protected readonly around: Surroundings
   protected readonly receiveMaximum: number
   protected readonly transient: boolean
-  /** Connections so far. */
+  /** The number of connections so far. */
   protected connection = 0
   readonly #redialMsMax: number
   readonly #patienceMs: number
@@ -73,7 +76,7 @@ export abstract class Peer {
   #accepted = false
   #dialledMs = 0
   #acceptedMs = 0
-  /** A CONNACK came once: from then on the broker owes the session. */
+  /** True after the first CONNACK. From then on, the broker must keep the session. */
   #established = false
   #wanted = false
 
@@ -87,72 +90,72 @@ export abstract class Peer {
     this.#patienceMs = options.patienceMs ?? Number.POSITIVE_INFINITY
   }
 
-  /** Connected, and accepted. */
+  /** True if the client is connected and was accepted. */
   get online(): boolean {
     return this.#accepted
   }
 
-  /** The connection of now; undefined where there is one node alone. */
+  /** The current connection. Undefined with a single node. */
   protected get way(): Way | undefined {
     const node = this.#link?.node
     return node === undefined ? undefined : { node, dialledMs: this.#dialledMs, acceptedMs: this.#acceptedMs }
   }
 
-  /** Wants to be connected from now on. */
+  /** Connects, and reconnects automatically from now on. */
   join(): void {
     this.#wanted = true
     if (this.#link === null) this.#dial()
   }
 
-  /** Leaves, with or without saying so. */
+  /** Disconnects, with or without a DISCONNECT packet. */
   leave(politely: boolean): void {
     this.#wanted = false
     if (politely && this.#accepted) this.send({ cmd: 'disconnect' })
     this.#link?.destroy()
   }
 
-  /** Leaves with a word, and waits for the broker to close. */
+  /** Sends DISCONNECT, and waits for the broker to close the connection. */
   part(): void {
     this.#wanted = false
     if (this.#accepted) this.send({ cmd: 'disconnect' })
     else this.#link?.destroy()
   }
 
-  /** The connection breaks; the client dials again. */
+  /** Drops the connection. The client then reconnects. */
   drop(): void {
     this.#link?.destroy()
   }
 
-  /** Connects once more and leaves the older connection open: the broker has to close it. */
+  /** Opens a new connection and leaves the old one open, which the broker must close. */
   stray(): void {
     if (this.#link === null || !this.#accepted) return
     this.#strays.add(this.#link)
     this.#closed()
   }
 
-  /** Connections that were left open and still are. */
+  /** The number of abandoned connections that are still open. */
   get strays(): number {
     return this.#strays.size
   }
 
-  /** Closes what was left open. */
+  /** Closes the abandoned connections. */
   gather(): void {
     for (const link of this.#strays) link.destroy()
   }
 
-  /** A packet on a connection that was left open. */
+  /** Called for a packet on an abandoned connection. */
   protected overheard(_packet: Packet): void {}
 
-  /** What the CONNECT says beyond the session. */
+  /** Additional fields of the CONNECT packet. */
   protected get introduction(): Partial<IConnectPacket> {
     return {}
   }
 
   protected abstract connected(): void
   protected abstract received(packet: Packet): void
-  /** A connection that was accepted has ended, or was left. */
+  /** Called when an accepted connection has ended or was abandoned. */
   protected disconnected(): void {}
-  /** The session is gone: its state means nothing any more. */
+  /** Called when the broker no longer has the session, so that the client's state is obsolete. */
   protected abstract forgotten(): void
 
   protected send(packet: Packet): void {
@@ -237,7 +240,7 @@ export abstract class Peer {
   }
 
   #accept({ sessionPresent, reasonCode, returnCode }: IConnackPacket): void {
-    // A broker that is starting or stopping may refuse; it closes, and the client dials again.
+    // A broker that is starting or stopping may refuse the connection. The client then reconnects.
     if ((this.version === 5 ? reasonCode : returnCode) !== 0) return
     this.#accepted = true
     this.#acceptedMs = this.around.now()
@@ -255,21 +258,21 @@ export function reasonOf(packet: Packet): number {
   return ('reasonCode' in packet ? packet.reasonCode : 0) ?? 0
 }
 
-/** Payload of a message: its id, and a filling that depends on it, so that damage shows. */
+/** Returns a message's payload: its id, plus padding derived from the id so that corruption is detectable. */
 export function payloadOf(id: string): string {
   let sum = 0
   for (const char of id) sum = (sum * 31 + char.charCodeAt(0)) % 9_973
   return `${id} ${String.fromCharCode(97 + (sum % 26)).repeat(sum % 300)}`
 }
 
-/** The id that a payload begins with; another word where the payload is not as it was published. */
+/** Returns the id at the start of a payload, or a `damaged:` marker if the payload is corrupted. */
 export function idOf({ payload }: IPublishPacket): string {
   const text = payload.toString()
   const id = text.split(' ', 1)[0]!
   return payloadOf(id) === text ? id : `damaged:${text.slice(0, 40)}`
 }
 
-/** Connections over TCP to a port that changes with every start of the broker. */
+/** Connects over TCP to a port that changes with every start of the broker. */
 export function dialTcp(port: () => number, host = '127.0.0.1'): Dial {
   return ({ onData, onClose }) => {
     const socket = openSocket({ port: port(), host, noDelay: true })

@@ -6,7 +6,7 @@ import type { Until } from './fleet.ts'
 import { type Dial, dialTcp, type Surroundings } from './peer.ts'
 import type { Stage } from './stage.ts'
 
-/** A node in a process of its own, killed and started again on one data folder. */
+/** A node in its own process, which can be killed and restarted on the same data directory. */
 export class ProcessNode {
   kills = 0
   #process: CliProcess | null = null
@@ -16,24 +16,24 @@ export class ProcessNode {
   readonly #preload: string | undefined
   #api = ''
 
-  /** @param preload JavaScript that runs in the process, and in its storage thread, before anything else */
+  /** @param preload JavaScript that runs first, in the process and in its storage thread */
   constructor(data: string, settings: readonly string[] = [], preload?: string) {
     this.data = data
     this.#preload = preload
     this.#settings = ['log.level=error', 'tenants.default.queueMessagesMax=1000000', ...settings]
   }
 
-  /** For clients. Nobody listens on the port of a process that is no more. */
+  /** Connects a client to the current process's port. */
   readonly dial: Dial = dialTcp(() => this.#port)
 
-  /** Begins to start; the process may be killed before it is ready. */
+  /** Spawns the process without waiting, so that it can be killed before it is ready. */
   async spawn(flags: readonly string[] = []): Promise<void> {
     const sets = this.#settings.flatMap((setting) => ['--set', setting])
     const args = ['start', '--data', this.data, ...ANY_PORTS, ...sets, ...flags]
     this.#process = await spawnCli(args, this.#preload === undefined ? {} : { preload: this.#preload })
   }
 
-  /** Resolves when the node takes connections. */
+  /** Resolves when the node accepts connections. */
   async ready(): Promise<void> {
     const [, port] = await this.#process!.waitFor(/^listening {2}tcp \(tcp\) \S+:(\d+)\n[\s\S]*^ready /m)
     this.#port = Number(port)
@@ -50,17 +50,17 @@ export class ProcessNode {
     return this.#process!.child.pid!
   }
 
-  /** Resolves when the process has ended by itself. */
+  /** Resolves when the process exits by itself. */
   get finished(): Promise<Finished> {
     return this.#process!.finished
   }
 
-  /** What the process has told so far. */
+  /** The process's output so far. */
   get output(): string {
     return this.#process!.stdout + this.#process!.stderr
   }
 
-  /** Whether the node says that it is ready, and why not. */
+  /** Returns the node's readiness report. */
   async readiness(): Promise<{ ready: boolean; degraded: boolean; text: string }> {
     const answer = await fetch(`${this.#api}/readyz`)
     const text = await answer.text()
@@ -76,7 +76,7 @@ export class ProcessNode {
     this.#errors += stdout.replace(/^(listening|ready) .*\n/gm, '') + stderr
   }
 
-  /** What the processes so far told of errors. */
+  /** The error output of all processes so far. */
   get errors(): string {
     return this.#errors
   }
@@ -97,7 +97,7 @@ export const untilReal: Until = async (condition, msMax = 30_000) => {
   return condition()
 }
 
-/** A node in a process of its own, and real time. */
+/** A stage with a real process and real time. */
 export class ProcessStage implements Stage {
   readonly node: ProcessNode
   readonly surroundings: Surroundings

@@ -4,29 +4,29 @@ import { Peer, type PeerOptions, payloadOf, reasonOf } from './peer.ts'
 
 export interface PublisherOptions extends PeerOptions {
   topics: readonly string[]
-  /** Most publishes without an end at a time. */
+  /** Maximum number of publishes in flight. */
   window: number
-  /** Of all its publishes. Default either, by chance. */
+  /** The QoS of all its publishes. Default: 1 or 2 at random. */
   qos?: 1 | 2
 }
 
 interface Flight {
   packetId: number
   publish: Publish
-  /** PUBREC came, PUBCOMP did not. */
+  /** True between PUBREC and PUBCOMP. */
   released: boolean
 }
 
 /**
- * Publishes with QoS 1 and 2 from a persistent session. After a reconnect everything without an end goes out again in
- * its order [MQTT-4.4.0-1]: PUBLISH with DUP, or PUBREL.
+ * Publishes with QoS 1 and 2 from a persistent session. After a reconnect, it resends everything in flight in the
+ * original order [MQTT-4.4.0-1], as PUBLISH with DUP or as PUBREL.
  */
 export class Publisher extends Peer {
-  /** Publishes that may still begin. */
+  /** The number of publishes that it may still start. */
   budget = 0
   acknowledged = 0
   readonly #options: PublisherOptions
-  /** By packet id, in the order of their first sending. */
+  /** The publishes in flight by packet id, in the order in which they were first sent. */
   readonly #flights = new Map<number, Flight>()
   #number = 0
   #packetId = 0
@@ -36,12 +36,12 @@ export class Publisher extends Peer {
     this.#options = options
   }
 
-  /** Everything that was begun has ended. */
+  /** True if no publish is in flight. */
   get idle(): boolean {
     return this.budget === 0 && this.#flights.size === 0
   }
 
-  /** What it waits for, in words. */
+  /** Describes the publishes in flight, for error messages. */
   get waitsFor(): string {
     const words = [...this.#flights.values()].slice(0, 3).map(({ publish, released }) => {
       const { id, qos, sends, ways } = publish
@@ -52,13 +52,13 @@ export class Publisher extends Peer {
     return `${this.#flights.size} of ${this.online ? 'an open' : 'no'} connection: ${words.join(', ')}`
   }
 
-  /** Lets `count` more publishes begin. */
+  /** Allows `count` more publishes to start. */
   produce(count: number): void {
     this.budget += count
     this.#pump()
   }
 
-  /** One publish to each topic with each QoS: what comes after all others of its stream. */
+  /** Publishes one final message to each topic with each QoS, which marks the end of that stream. */
   produceLast(): void {
     const { topics, qos } = this.#options
     const all = qos === undefined ? ([1, 2] as const) : [qos]
@@ -80,14 +80,14 @@ export class Publisher extends Peer {
   protected override received(packet: Packet): void {
     const flight = this.#flights.get(packet.messageId ?? 0)
     if (flight === undefined) {
-      // PUBREL may have gone out twice, over two connections, and its PUBCOMP come for the second one only.
+      // A PUBREL may have been sent on two connections, with a PUBCOMP only for the second.
       this.notice('protocol', `${packet.cmd} for packet id ${packet.messageId}, which is not in use`)
       return
     }
     const { publish } = flight
     const expected = publish.qos === 1 ? ['puback'] : flight.released ? ['pubrec', 'pubcomp'] : ['pubrec']
     if (!expected.includes(packet.cmd)) {
-      this.notice('protocol', `${packet.cmd} for ${publish.id}, ${expected.join(' or ')} was due`)
+      this.notice('protocol', `${packet.cmd} for ${publish.id}, expected ${expected.join(' or ')}`)
       return
     }
     if (packet.cmd === 'pubcomp') this.#end(flight)

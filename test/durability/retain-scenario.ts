@@ -3,18 +3,18 @@ import { mustConnect, type Stage } from './stage.ts'
 import type { Talker } from './test-client.ts'
 
 const TOPICS = 8
-/** Payload of a clearing publish. */
+/** The payload that deletes a retained message. */
 const CLEARED = ''
 
-/** What was published to one topic; the last acknowledged one, or one after it, is what is retained. */
+/** The publishes to one topic. The retained message must be the last acknowledged one or a later one. */
 interface Topic {
   name: string
   payloads: string[]
-  /** Index of the last acknowledged one; -1 = none. */
+  /** The index of the last acknowledged publish, or -1. */
   acknowledged: number
 }
 
-/** Retained messages are set, replaced and cleared while the node dies. Gives what is wrong. */
+/** Sets, replaces and deletes retained messages while the node crashes. Returns the violations. */
 export async function retainScenario(stage: Stage, rounds: number): Promise<string[]> {
   const { random } = stage.surroundings
   const topics: Topic[] = Array.from({ length: TOPICS }, (_, i) => {
@@ -33,14 +33,14 @@ export async function retainScenario(stage: Stage, rounds: number): Promise<stri
   return wrong
 }
 
-/** Publishes to all topics, again and again, until the connection breaks. */
+/** Publishes to all topics repeatedly until the connection breaks. */
 function change(talker: Talker, topics: readonly Topic[], random: Random): Promise<unknown> {
   return Promise.all(
     topics.map(async (topic) => {
       try {
         for (;;) await replace(talker, topic, random.below(4) === 0)
       } catch {
-        // The broker went away: what was not acknowledged is unknown.
+        // The broker crashed, so the outcome of unacknowledged publishes is unknown.
       }
     }),
   )
@@ -57,7 +57,7 @@ async function replace(talker: Talker, topic: Topic, clear: boolean): Promise<vo
 async function read(stage: Stage, topics: readonly Topic[]): Promise<string[]> {
   const { talker } = await mustConnect(stage, 'reader', { clean: true, properties: { sessionExpiryInterval: 0 } })
   await talker.subscribe('r/#', 1)
-  // A message that is published now comes after all that are retained.
+  // A message published now arrives after all retained ones.
   await talker.publish('r/last', 'last')
   await stage.until(() => talker.payloads.includes('last'))
   const found = new Map<string, string>()
@@ -70,10 +70,12 @@ async function read(stage: Stage, topics: readonly Topic[]): Promise<string[]> {
     const { name, payloads, acknowledged } = topic
     const payload = found.get(name) ?? CLEARED
     const index = payloads.indexOf(payload, Math.max(0, acknowledged))
-    // What a reader saw was on disk: nothing older may come back.
+    // A message that a subscriber has seen was on disk, so no older one may reappear.
     if (index >= 0) topic.acknowledged = index
     else if (acknowledged >= 0 || payload !== CLEARED) {
-      wrong.push(`${name}: "${payload}", and one of "${payloads.slice(Math.max(0, acknowledged)).join('", "')}" is due`)
+      wrong.push(
+        `${name}: got "${payload}", expected one of "${payloads.slice(Math.max(0, acknowledged)).join('", "')}"`,
+      )
     }
   }
   return wrong

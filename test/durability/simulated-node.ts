@@ -31,17 +31,17 @@ const OPTIONS: MqttOptions = {
   inFlight3Max: 4_096,
   inFlightBytesMax: 1_048_576,
 }
-/** One way, ms. */
+/** The maximum one-way latency, in ms. */
 const LATENCY_MS_MAX = 2
 
 export interface SimulatedNodeOptions {
   world: World
   settings?: Partial<TenantSettings>
-  /** Stands between the services and the disk. */
+  /** Wraps the engine between the services and the disk. */
   wrap?: (disk: Engine) => Engine
-  /** Longest time that the disk takes for a batch, ms. Default 5. */
+  /** The maximum disk latency per batch, in ms. Default 5. */
   writeMsMax?: number
-  /** What reaches the disk of what was not synced. Default: as much as chance will have it. */
+  /** How many unsynced batches survive a crash. Default: a random number. */
   loss?: CrashOptions
 }
 
@@ -52,8 +52,8 @@ interface Running {
 }
 
 /**
- * The whole node in a simulated process: its services as `node/` composes them, its front end, a disk that loses at a
- * crash what was not synced, and connections whose bytes take time. Only the sockets are not the real ones.
+ * A whole node in a simulated process: the real services and MQTT server, a disk that loses unsynced writes in a crash,
+ * and connections with latency. Only the sockets and the disk are simulated.
  */
 export class SimulatedNode {
   crashes = 0
@@ -71,7 +71,7 @@ export class SimulatedNode {
     return this.#running !== null
   }
 
-  /** What keeps the node from serving: empty, unless something is wrong. */
+  /** Returns the node's health problems, if any. */
   health(): string[] {
     return (this.#running?.services.health().reasons ?? []).map(({ part, message }) => `${part}: ${message}`)
   }
@@ -93,7 +93,7 @@ export class SimulatedNode {
     void server.start()
   }
 
-  /** Ends the process. What it had not synced is lost, or a part of it, and so is what was on the wires. */
+  /** Crashes the process. Some or all unsynced writes are lost, as are the bytes in transit. */
   crash(): void {
     if (this.#running === null) return
     this.crashes++
@@ -103,13 +103,13 @@ export class SimulatedNode {
     for (const wire of wires) wire.cut()
   }
 
-  /** What a node that is down left behind. */
+  /** The disk of the stopped node. */
   get disk(): Engine {
-    assert(!this.up, 'Nobody reads the disk of a node that runs')
+    assert(!this.up, 'The disk of a running node must not be read')
     return this.#process.disk('store')
   }
 
-  /** For clients. */
+  /** Connects a client. */
   readonly dial: Dial = ({ onData, onClose }) => {
     const { world } = this.#options
     const wire = new Wire(world, onData, onClose)
@@ -136,7 +136,7 @@ export class SimulatedNode {
   }
 }
 
-/** A connection in memory: bytes of each direction arrive in order, later. */
+/** An in-memory connection that delivers the bytes of each direction in order, after a delay. */
 class Wire {
   onGone: () => void = () => {}
   readonly transport: WireTransport
@@ -144,7 +144,7 @@ class Wire {
   readonly #onData: (bytes: Buffer) => void
   readonly #onClose: () => void
   #closed = false
-  /** When the last thing of each direction arrives: nothing overtakes it. */
+  /** The arrival time of the last data in each direction, which later data must not overtake. */
   #inMs = 0
   #outMs = 0
 
@@ -184,13 +184,13 @@ class Wire {
     this.#at(this.#outMs, () => this.close())
   }
 
-  /** Both sides hear of it. */
+  /** Closes the connection and notifies both sides. */
   close(): void {
     if (!this.#cutClient()) return
     this.transport.gone()
   }
 
-  /** The broker is no more, and hears of nothing. */
+  /** Cuts the connection because the broker has crashed. Only the client is notified. */
   cut(): void {
     this.#cutClient()
   }
@@ -280,7 +280,7 @@ function failure(fields: object, message: string): Error {
   return new Error(`${message}: ${cause instanceof Error ? cause.message : JSON.stringify(cause)}`, { cause })
 }
 
-/** What `flockmq check` would tell. */
+/** Returns the damage that `flockmq check` would report. */
 export function damageOf(engine: Engine): string[] {
   const found: string[] = []
   verifyNode(engine, {

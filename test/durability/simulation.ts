@@ -6,7 +6,7 @@ import { SimulatedNode, type SimulatedNodeOptions } from './simulated-node.ts'
 import type { Stage } from './stage.ts'
 import { Talker } from './test-client.ts'
 
-/** One simulated node, and what its clients need. */
+/** One simulated node and the environment of its clients. */
 export class Simulation implements Stage {
   readonly world: World
   readonly node: SimulatedNode
@@ -46,7 +46,7 @@ export class Simulation implements Stage {
     return this.world.run(ms)
   }
 
-  /** A connection without CONNECT. */
+  /** Opens a connection without sending CONNECT. */
   talker(): Talker {
     return new Talker(this.node.dial, this.until)
   }

@@ -2,18 +2,18 @@ import type { Until } from './fleet.ts'
 import type { Surroundings } from './peer.ts'
 import { Talker } from './test-client.ts'
 
-/** A node that can be killed, in a process of its own or in a simulation, and the time that its clients live in. */
+/** A node that can be killed, either as a real process or in a simulation, together with the clock of its clients. */
 export interface Stage {
   readonly surroundings: Surroundings
   readonly until: Until
   crash(): Promise<void>
-  /** Resolves when clients may dial; a simulated node may not be ready yet. */
+  /** Resolves when clients can connect. A simulated node may not be ready yet. */
   start(): Promise<void>
-  /** Lets time pass, because time is what the test is about. */
+  /** Sleeps. Only for tests that are about the passage of time. */
   pause(ms: number): Promise<void>
 }
 
-/** Connects; null where the connection broke before its CONNACK, or was refused. */
+/** Connects. Returns null if the connection is refused or breaks before its CONNACK. */
 export async function tryConnect(
   { surroundings, until }: Stage,
   ...request: Parameters<Talker['connect']>
@@ -23,13 +23,13 @@ export async function tryConnect(
     const { reasonCode, sessionPresent } = await talker.connect(...request)
     if (reasonCode === 0) return { talker, sessionPresent }
   } catch {
-    // The broker went away.
+    // The broker crashed or closed the connection.
   }
   talker.drop()
   return null
 }
 
-/** Tries until it is connected. */
+/** Retries until the client is connected. */
 export async function mustConnect(
   stage: Stage,
   ...request: Parameters<Talker['connect']>
@@ -39,5 +39,5 @@ export async function mustConnect(
     if (connected !== null) return connected
     await stage.pause(50)
   }
-  throw new Error(`"${request[0]}" is not let in`)
+  throw new Error(`"${request[0]}" cannot connect`)
 }

@@ -7,10 +7,10 @@ import { damageOf } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 import { WillScenario } from './will-scenario.ts'
 
-// Simulated time costs little; a busy machine costs more.
+// Simulated time is cheap, but the timeout must allow for a busy machine.
 vi.setConfig({ testTimeout: 30_000 })
 
-test.each(seeds(10))('every will that is due comes once, whatever crashes, seed %i', async (seed) => {
+test.each(seeds(10))('every due will is published once despite crashes, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   const scenario = new WillScenario(simulation)
@@ -20,7 +20,7 @@ test.each(seeds(10))('every will that is due comes once, whatever crashes, seed 
   expect(damageOf(simulation.node.disk)).toEqual([])
 })
 
-test.each(seeds(5))('sessions end in their time over a crash, seed %i', async (seed) => {
+test.each(seeds(5))('sessions expire on time across a crash, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   expect(await expiryScenario(simulation)).toEqual([])
@@ -28,7 +28,7 @@ test.each(seeds(5))('sessions end in their time over a crash, seed %i', async (s
   expect(damageOf(simulation.node.disk)).toEqual([])
 })
 
-test.each(seeds(10))('retained messages stay as they were acknowledged, seed %i', async (seed) => {
+test.each(seeds(10))('acknowledged retained messages survive crashes, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   expect(await retainScenario(simulation, 5)).toEqual([])
@@ -36,7 +36,7 @@ test.each(seeds(10))('retained messages stay as they were acknowledged, seed %i'
   expect(damageOf(simulation.node.disk)).toEqual([])
 })
 
-describe('negative control: an early answer is found', () => {
+describe('negative control: an acknowledgement before the sync is detected', () => {
   async function firstWrong(
     writeMsMax: number,
     run: (simulation: Simulation) => Promise<readonly unknown[]>,
@@ -49,11 +49,11 @@ describe('negative control: an early answer is found', () => {
     return 0
   }
 
-  test('of wills', async () => {
+  test('for wills', async () => {
     expect(await firstWrong(100, (simulation) => new WillScenario(simulation).run(5))).toBeGreaterThan(0)
   })
 
-  test('of retained messages', async () => {
+  test('for retained messages', async () => {
     expect(await firstWrong(100, (simulation) => retainScenario(simulation, 10))).toBeGreaterThan(0)
   })
 })

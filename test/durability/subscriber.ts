@@ -6,24 +6,24 @@ import { idOf, Peer, type PeerOptions, reasonOf } from './peer.ts'
 export interface SubscriberOptions extends PeerOptions {
   filter: string
   qos: 1 | 2
-  /** Answers wait up to this long, so that a kill finds messages on every step of their way, ms. */
+  /** The maximum delay of an acknowledgement in ms, so that a kill catches messages at every stage of delivery. */
   ackMsMax: number
-  /** A SUBSCRIBE may be refused, as by a node without a majority: it is tried again with the next connection. */
+  /** The SUBSCRIBE may be refused, as by a node without a quorum. It is then retried on the next connection. */
   refusable?: boolean
 }
 
 const SUBSCRIBE_ID = 1
 
-/** Takes messages into a persistent session, and keeps what a QoS 2 receiver must keep over connections. */
+/** A subscriber with a persistent session. It keeps the QoS 2 receiver state across connections. */
 export class Subscriber extends Peer {
   readonly #options: SubscriberOptions
-  /** QoS 2 packet ids before PUBREL, with the message that each came with [MQTT-4.3.3-10]. */
+  /** The QoS 2 packet ids awaiting PUBREL, each with its message [MQTT-4.3.3-10]. */
   readonly #received = new Map<number, string>()
-  /** Ids of this connection that the broker counts against Receive Maximum. */
+  /** The packet ids on this connection that count against Receive Maximum. */
   readonly #open = new Set<number>()
   #answers: Packet[] = []
   #subscribed = false
-  /** Ids of all messages that came. */
+  /** The ids of all received messages. */
   readonly got = new Set<string>()
 
   constructor(options: SubscriberOptions) {
@@ -31,17 +31,17 @@ export class Subscriber extends Peer {
     this.#options = options
   }
 
-  /** SUBACK came. */
+  /** True once the SUBACK has arrived. */
   get subscribed(): boolean {
     return this.#subscribed
   }
 
-  /** Under which its deliveries are kept. */
+  /** The session name under which its deliveries are recorded. */
   protected get account(): string {
     return this.clientId
   }
 
-  /** Of its account, beyond the SUBACK. */
+  /** Additional fields of its session record in the history. */
   protected get terms(): Pick<Session, 'dueMs'> {
     return {}
   }
@@ -67,9 +67,9 @@ export class Subscriber extends Peer {
         return this.#take(packet)
       case 'pubrel':
         this.#received.delete(packet.messageId!)
-        return this.#answer({ cmd: 'pubcomp', messageId: packet.messageId! })
+        return this.#acknowledge({ cmd: 'pubcomp', messageId: packet.messageId! })
       default:
-        this.notice('protocol', `an unasked ${packet.cmd}, reason ${reasonOf(packet)}`)
+        this.notice('protocol', `an unsolicited ${packet.cmd}, reason ${reasonOf(packet)}`)
     }
   }
 
@@ -79,7 +79,7 @@ export class Subscriber extends Peer {
     if (granted[0] !== qos) return this.notice('protocol', `"${filter}" was granted ${granted[0]}`)
     this.#subscribed = true
     const { sessions } = this.around.history
-    // Who lost its session keeps its account: what it was promised before is due all the same.
+    // A client that lost its session keeps its record, because earlier messages are still owed to it.
     if (parseSharedFilter(filter) !== null || sessions.some(({ name }) => name === this.account)) return
     sessions.push({ name: this.account, filter, sinceMs: this.around.now(), ...this.terms })
   }
@@ -111,10 +111,10 @@ export class Subscriber extends Peer {
         ...node,
       })
     }
-    if (qos > 0) this.#answer({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: packetId })
+    if (qos > 0) this.#acknowledge({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: packetId })
   }
 
-  /** One message a packet id, and no more of them than this client takes at a time [MQTT-3.3.4-9]. */
+  /** Checks that packet ids are unique and that Receive Maximum is respected [MQTT-3.3.4-9]. */
   #count(packetId: number, id: string): void {
     if (this.#open.has(packetId)) this.notice('protocol', `${id} came with packet id ${packetId}, which is in use`)
     this.#open.add(packetId)
@@ -123,8 +123,8 @@ export class Subscriber extends Peer {
     }
   }
 
-  /** Answers leave in the order of what they answer [MQTT-4.6.0-2]. */
-  #answer(packet: Packet): void {
+  /** Sends acknowledgements in the order in which the messages arrived [MQTT-4.6.0-2]. */
+  #acknowledge(packet: Packet): void {
     this.#answers.push(packet)
     if (this.#answers.length > 1) return
     const { connection } = this

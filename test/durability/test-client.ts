@@ -2,10 +2,10 @@ import { generate, type IConnectPacket, type Packet, type PacketCmd, parser } fr
 import type { Until } from './fleet.ts'
 import type { Dial, Link } from './peer.ts'
 
-/** Session Expiry Interval that never ends. */
+/** The Session Expiry Interval that means never. */
 export const NEVER = 0xffffffff
 
-/** An MQTT 5 client that says what a test tells it to, and keeps what it hears. It answers nothing by itself. */
+/** A scripted MQTT 5 client that records the packets it receives. It acknowledges nothing by itself. */
 export class Talker {
   readonly heard: Packet[] = []
   closed = false
@@ -25,7 +25,7 @@ export class Talker {
     })
   }
 
-  /** Connects without a clean start, and gives the CONNACK. */
+  /** Connects without Clean Start, and returns the CONNACK. */
   async connect(clientId: string, fields: Partial<IConnectPacket> = {}): Promise<Packet & { cmd: 'connack' }> {
     const properties = { sessionExpiryInterval: NEVER, ...fields.properties }
     const head = { cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clean: false, keepalive: 0 } as const
@@ -37,7 +37,7 @@ export class Talker {
     this.#link.write(generate(packet, { protocolVersion: 5 }))
   }
 
-  /** Rejects where the broker refuses it. */
+  /** Rejects if the broker refuses the subscription. */
   async subscribe(filter: string, qos: 1 | 2): Promise<void> {
     this.send({ cmd: 'subscribe', messageId: ++this.#packetId, subscriptions: [{ topic: filter, qos }] })
     const { granted } = await this.expect('suback')
@@ -45,7 +45,7 @@ export class Talker {
     if (code >= 0x80) throw new Error(`SUBSCRIBE to "${filter}" was refused with 0x${code.toString(16)}`)
   }
 
-  /** Resolves with the acknowledgement; QoS 2 stays at its PUBREC. */
+  /** Resolves with the acknowledgement. A QoS 2 exchange stops at PUBREC. */
   async publish(
     topic: string,
     payload: string,
@@ -58,22 +58,24 @@ export class Talker {
     await this.expect(qos === 1 ? 'puback' : 'pubrec', messageId)
   }
 
-  /** The next packet of that kind, with that packet id; those before it stay. */
+  /** Takes the next packet of this type and packet id, leaving earlier packets in place. */
   async expect<Cmd extends PacketCmd>(cmd: Cmd, packetId?: number): Promise<Packet & { cmd: Cmd }> {
     const fits = (packet: Packet) => packet.cmd === cmd && (packetId === undefined || packet.messageId === packetId)
     const at = () => this.heard.findIndex(fits)
     if (!(await this.#until(() => at() >= 0 || this.closed)) || at() < 0) {
-      throw new Error(`No ${cmd}; heard ${this.heard.map((packet) => packet.cmd).join(', ')}, closed: ${this.closed}`)
+      throw new Error(
+        `No ${cmd}; received ${this.heard.map((packet) => packet.cmd).join(', ')}, closed: ${this.closed}`,
+      )
     }
     return this.heard.splice(at(), 1)[0] as Packet & { cmd: Cmd }
   }
 
-  /** Payloads of the PUBLISH packets that were heard. */
+  /** The payloads of the received PUBLISH packets. */
   get payloads(): string[] {
     return this.heard.flatMap((packet) => (packet.cmd === 'publish' ? [packet.payload.toString()] : []))
   }
 
-  /** The connection breaks: a will is due. */
+  /** Drops the connection without DISCONNECT, which triggers the will. */
   drop(): void {
     this.#link.destroy()
   }

@@ -4,9 +4,9 @@ import { mustConnect, type Stage, tryConnect } from './stage.ts'
 import { Subscriber } from './subscriber.ts'
 import { NEVER, type Talker } from './test-client.ts'
 
-/** Will Delay Interval of those who have one, in seconds. */
+/** The Will Delay Interval of the clients that have one, in seconds. */
 const DELAY_SECONDS = 1
-/** A will whose announcing broker died is announced again after 30 s: see `inbox/store/will.ts`. */
+/** If a broker crashes while it publishes a will, the will is retried after 30 s: see `inbox/store/will.ts`. */
 const FIRED_MS_MAX = 70_000
 
 interface Bearer {
@@ -15,18 +15,18 @@ interface Bearer {
   delaySeconds: number
   expirySeconds: number
   connection: Talker | null
-  /** Of the connection that is, or was the last one. */
+  /** The will of the current or most recent connection. */
   will: Publish | null
-  /** When the client let the connection go, or found it gone. */
+  /** When the client closed the connection or found it closed. */
   lostMs: number
 }
 
 /**
- * Clients with wills come, go with and without DISCONNECT, and are connected when the node dies. Every will that was
- * due comes once to every persistent session, and no other.
+ * Clients with wills connect, disconnect with and without DISCONNECT, and are online when the node crashes. Every
+ * persistent subscriber must receive each due will once, and no other.
  */
 export class WillScenario {
-  /** Wills that had to come. */
+  /** The number of wills that had to be published. */
   due = 0
   readonly #stage: Stage
   readonly #watchers: Subscriber[]
@@ -73,7 +73,7 @@ export class WillScenario {
     const due = surroundings.history.publishes.filter(({ outcome }) => outcome === 'ok')
     this.due = due.length
     await stage.until(() => this.#watchers.every(({ got }) => due.every(({ id }) => got.has(id))), FIRED_MS_MAX)
-    // What must not come would come by now.
+    // Any will that was wrongly scheduled would have been published by now.
     await stage.pause(DELAY_SECONDS * 1_000 + 500)
     for (const watcher of this.#watchers) watcher.leave(true)
     return check(surroundings.history)
@@ -96,16 +96,16 @@ export class WillScenario {
     surroundings.history.publishes.push(will)
     bearer.connection = connected?.talker ?? null
     bearer.will = will
-    // Nobody knows whether a CONNECT without its CONNACK is committed.
+    // Without a CONNACK, it is unknown whether the CONNECT was committed.
     if (connected === null) bearer.will = null
   }
 
-  /** Decides about the will of the connection before, now that the client is back. */
+  /** Decides whether the previous connection's will is due, now that the client has reconnected. */
   #settleLast(bearer: Bearer, isBack: boolean): void {
     const { will, delaySeconds, expirySeconds, lostMs } = bearer
     if (will === null) return
     if (delaySeconds === 0 || expirySeconds === 0) return this.#mustFire(bearer)
-    // In time: the session goes on, and the will is discarded [MQTT-3.1.3-9]. Later, nobody knows which came first.
+    // A reconnect within the delay discards the will [MQTT-3.1.3-9]. After a later one, the outcome is unknown.
     const { history, now } = this.#stage.surroundings
     if (isBack && now() < lostMs + delaySeconds * 1_000) {
       history.publishes.splice(history.publishes.indexOf(will), 1)
@@ -132,7 +132,7 @@ export class WillScenario {
     await this.#stage.until(() => connection.closed)
     bearer.connection = null
     bearer.will = null
-    // Given up for good once the same client id is served again, by a node that does not die meanwhile.
+    // The will is definitely discarded once the same client id reconnects to a node that does not crash meanwhile.
     const next = await mustConnect(this.#stage, bearer.name, { properties: { sessionExpiryInterval: NEVER } })
     next.talker.send({ cmd: 'disconnect', reasonCode: 0 })
     history.publishes.splice(history.publishes.indexOf(will!), 1)

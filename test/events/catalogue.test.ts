@@ -20,23 +20,23 @@ function scene() {
 }
 
 describe('the catalogue', () => {
-  test('is in one form: names, sentences, reasons', () => {
+  test('has consistently formatted types, log messages and reasons', () => {
     for (const [type, spec] of Object.entries(EVENTS)) {
       expect(type).toMatch(/^[a-z]+\.[a-z-]+$/)
-      expect(spec.sentence).toMatch(/^[A-Z].+\.$/)
+      expect(spec.sentence).toMatch(/^[A-Z].+[^.]$/)
       const reasons: readonly string[] = 'reasons' in spec ? spec.reasons : []
       for (const reason of reasons) expect(reason).toMatch(/^[a-z]+(-[a-z]+)*$/)
       expect(new Set(reasons).size).toBe(reasons.length)
     }
   })
 
-  test('has an answer to each of the 84 events of the model, as the table in src/plugin/README.md says', () => {
-    const rows = [...readFileSync('src/plugin/README.md', 'utf8').matchAll(/^\| `([A-Z0-9_]+)` \| (.+?) \|$/gm)]
+  test('covers each of the 84 BifroMQ events in the comparison table of docs/events.md', () => {
+    const rows = [...readFileSync('docs/events.md', 'utf8').matchAll(/^\| `([A-Z0-9_]+)` \| (.+?) \|$/gm)]
     expect(rows).toHaveLength(84)
     expect(new Set(rows.map((row) => row[1])).size).toBe(84)
     for (const [, name, ours] of rows) {
       const named = /^`([a-z.-]+)`(?:, `([a-z-]+)`)?/.exec(ours!)
-      if (ours!.startsWith('left out: ')) continue
+      if (ours!.startsWith('No equivalent: ')) continue
       const spec = EVENTS[named?.[1] as EventType] as { reasons?: readonly string[] } | undefined
       expect(spec, `${name} -> ${ours}`).toBeDefined()
       if (named![2] !== undefined) expect(spec!.reasons, `${name} -> ${ours}`).toContain(named![2])
@@ -45,7 +45,7 @@ describe('the catalogue', () => {
 })
 
 describe('the bus', () => {
-  test('brings events to those who want them, with the time', () => {
+  test('delivers timestamped events to the listeners of their type', () => {
     const { bus, clock } = scene()
     const [some, all] = [recorder(['client.connected']), recorder(null, 'all')]
     const takeAway = bus.add(some)
@@ -67,7 +67,7 @@ describe('the bus', () => {
     expect([some.events.length, all.events.length]).toEqual([1, 3])
   })
 
-  test('says who listens, for each type', () => {
+  test('reports which types have a listener', () => {
     const { bus } = scene()
     for (const type of Object.keys(EVENTS) as EventType[]) expect(bus.enabled(type)).toBe(false)
     const takeAway = bus.add(recorder(['client.slow']))
@@ -76,15 +76,15 @@ describe('the bus', () => {
     expect(bus.enabled('client.slow')).toBe(false)
   })
 
-  test('a type that does not exist stops the start', () => {
+  test('an unknown event type fails startup', () => {
     const { bus } = scene()
     expect(() => bus.add(recorder(['client.exploded'], 'mine'))).toThrow(
-      'Cannot use event plugin "mine": it wants events of type "client.exploded"',
+      'Cannot use event plugin "mine": unknown event type "client.exploded"',
     )
     expect(() => bus.add(recorder(['toString']))).toThrow('"toString"')
   })
 
-  test('a listener that throws disturbs nobody', () => {
+  test('a listener that throws does not affect the others', () => {
     const { bus, logger } = scene()
     const broken: EventPlugin = {
       name: 'broken',
@@ -104,7 +104,7 @@ describe('the bus', () => {
 })
 
 describe('dropped messages', () => {
-  test('are counted always, and are events where somebody listens', () => {
+  test('are always counted, and emitted as events if there is a listener', () => {
     const { bus } = scene()
     bus.drop('expired', acme, 'c', 't', 1, 3)
     const listener = recorder(['message.dropped'])
@@ -127,7 +127,7 @@ describe('dropped messages', () => {
     })
   })
 
-  test('of a million tenants fill no memory, and none is lost from the sum', () => {
+  test('of a million tenants use bounded memory, and all are included in the total', () => {
     const counters = new DropCounters(10)
     for (let i = 0; i < 100; i++) counters.add(tenant(`t${i}`), DROP_REASONS[i % DROP_REASONS.length]!, 1)
     counters.add(tenant('t3'), 'quota', 5)
@@ -141,7 +141,7 @@ describe('dropped messages', () => {
 })
 
 describe('the log', () => {
-  test('writes few lines of a type, and how many it left out', async () => {
+  test('rate limits each event type, and logs how many lines it suppressed', async () => {
     const { bus, clock, logger } = scene()
     const log = new EventLog({ clock, logger, level: 'info', linesMax: 2, periodMs: 1_000 }, bus.drops)
     bus.add(log)
@@ -223,7 +223,7 @@ describe('the log', () => {
     expect(written + suppressed).toBe(5_000)
   })
 
-  test('sums up what was dropped, once a period and only where it rose', async () => {
+  test('logs drop totals once per period, and only those that rose', async () => {
     const { bus, clock, logger } = scene()
     const log = new EventLog({ clock, logger, level: 'debug', linesMax: 2, periodMs: 1_000 }, bus.drops)
     bus.add(log)
@@ -241,7 +241,7 @@ describe('the log', () => {
     await log.stop()
     expect(logger.lines[1]!.fields.count).toBe(1)
   })
-  test('has a line for the tenants that lose most, and one for all others', async () => {
+  test('logs one line for each tenant with the most drops, and one for all others', async () => {
     const { bus, clock, logger } = scene()
     const log = new EventLog({ clock, logger, level: 'info', linesMax: 2, periodMs: 1_000 }, bus.drops)
     log.start()

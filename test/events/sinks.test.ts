@@ -24,7 +24,7 @@ function setup(given: Partial<SinkOptions>, clock = new ManualClock()) {
   return { events, sink, logger, clock, connected, count }
 }
 
-/** Answers with `status`, which a test may change; 0 = the connection breaks. */
+/** Starts a webhook that responds with `status`, which a test may change. With 0, it drops the connection. */
 async function webhook() {
   const hook = { status: 200, answer: '', headers: {}, calls: [] as string[], url: '' }
   const server = createServer(async (request, response) => {
@@ -47,7 +47,7 @@ async function webhook() {
   return hook
 }
 
-test('a webhook gets events many at a time, in order, and the same again until it takes them', async () => {
+test('a webhook gets events in ordered batches, and each batch is retried until it is accepted', async () => {
   const hook = await webhook()
   const { sink, clock, connected, count, logger } = setup({
     type: 'webhook',
@@ -57,11 +57,11 @@ test('a webhook gets events many at a time, in order, and the same again until i
   })
   connected('a')
   expect(hook.calls).toEqual([])
-  clock.advance(1_000) // one that is alone has waited for others
+  clock.advance(1_000) // a lone event is sent after delayMs
   await vi.waitFor(() => expect(count('taken')).toBe(1))
   hook.status = 503
   for (const client of ['b', 'c']) connected(client)
-  await vi.waitFor(() => expect(logger.lines).toMatchObject([{ message: 'Cannot send events; it is tried again' }]))
+  await vi.waitFor(() => expect(logger.lines).toMatchObject([{ message: 'Cannot send events to webhook: retrying' }]))
   for (const client of ['d', 'e', 'f', 'g']) connected(client)
   expect([count('lost'), figuresOf(sink)['flockmq_event_sink_waiting{sink=mine}']]).toEqual([1, 5])
   clock.advance(499)
@@ -90,7 +90,7 @@ test.each([429, 503, 302])('after status %i the batch is sent again when Retry-A
   expect(hook.calls).toEqual(['0: a', '0: a'])
 })
 
-test('however much a webhook answers, what it takes is not sent again', async () => {
+test('an accepted batch is not sent again, however large the response is', async () => {
   const hook = await webhook()
   hook.answer = 'x'.repeat(1_000_000)
   const { clock, connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
@@ -107,20 +107,20 @@ test('however much a webhook answers, what it takes is not sent again', async ()
   expect(hook.calls).toEqual(['0: a', '1: b', '1: b'])
 })
 
-test('events that a webhook refuses, or does not take before the end, are lost and counted', async () => {
+test('events that a webhook rejects, or has not accepted at shutdown, are counted as lost', async () => {
   const hook = await webhook()
   hook.status = 400
   const { sink, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
   connected('a')
   await vi.waitFor(() => expect(count('lost')).toBe(1))
-  expect(logger.lines).toMatchObject([{ fields: { status: 400 }, message: 'A webhook refuses events; they are lost' }])
+  expect(logger.lines).toMatchObject([{ fields: { status: 400 }, message: 'Webhook rejected events: dropping them' }])
   hook.status = 0
   connected('b')
   await (sink as { stop?(): Promise<void> }).stop?.()
   expect([count('taken'), count('lost')]).toEqual([0, 2])
 })
 
-/** What a topic sink publishes, as `tenant topic client`. */
+/** Records what a topic sink publishes, as `tenant topic client`. */
 function published(sink: Sink, outcome: () => Promise<number> = async () => 1): string[] {
   const messages: string[] = []
   const broker: Pick<BrokerAccess, 'publish'> = {
@@ -134,7 +134,7 @@ function published(sink: Sink, outcome: () => Promise<number> = async () => 1): 
   return messages
 }
 
-test('a topic sink publishes events to the tenant they are of, so many a second', async () => {
+test('a topic sink publishes each event in its own tenant, with a rate limit', async () => {
   const { sink, clock, connected, count } = setup({ type: 'topic', perSecondMax: 2 })
   connected('early')
   const messages = published(sink)
@@ -146,14 +146,14 @@ test('a topic sink publishes events to the tenant they are of, so many a second'
   await vi.waitFor(() => expect([count('taken'), count('lost')]).toEqual([2, 3]))
 })
 
-test('a topic sink gives all to one tenant where it is told to', () => {
+test('a topic sink with a tenant publishes all events there', () => {
   const { sink, connected } = setup({ type: 'topic', tenant: 'ops', topic: 'flock' })
   const messages = published(sink)
   connected('a', '')
   expect(messages).toEqual(['ops flock/client/connected a'])
 })
 
-test('the broker alone publishes figures, events, and to the topics of a sink whose tenant reads there', () => {
+test('reserves $SYS, $events, and the topics of a sink in the tenants that it publishes to', () => {
   const sinkOf = (options: Partial<SinkOptions>) => setup({ type: 'topic', ...options }).sink as TopicSink
   const [toOps, ofEach] = [sinkOf({ topic: 'flock', tenant: 'ops' }), sinkOf({ topic: 'own/events', tenants: ['a*'] })]
   const reserved = new ReservedTopics([toOps, ofEach])
@@ -167,7 +167,7 @@ test('the broker alone publishes figures, events, and to the topics of a sink wh
   expect([fits('flock/client/connected'), fits('own/events/x'), fits('own')]).toEqual([['ops'], ['acme'], []])
 })
 
-test('what the messages of a topic sink cause is not published', () => {
+test('a topic sink skips the events that its own messages cause', () => {
   const { events, sink, count } = setup({ type: 'topic', types: ['*'] })
   const sent = (topic: string) => events.report('deliver.sent', tenant('t'), 's', 0, { topic, qos: 0 })
   const messages = published(sink, async () => {
@@ -183,7 +183,7 @@ test('what the messages of a topic sink cause is not published', () => {
   return vi.waitFor(() => expect([count('taken'), count('lost')]).toEqual([0, 1]))
 })
 
-test('a log sink writes all that fit: types, tenants and clients by pattern', () => {
+test('a log sink writes all events that match its type, tenant and client patterns', () => {
   const types = ['client.*', 'message.dropped']
   const { events, logger, count } = setup({ type: 'log', types, tenants: ['acme-*'], clients: ['s-1', 'p*'] })
   for (const client of ['s-1', 's-2', 'pump']) events.report('client.pinged', tenant('acme-1'), client, 0, {})
@@ -196,14 +196,14 @@ test('a log sink writes all that fit: types, tenants and clients by pattern', ()
 })
 
 test.each([
-  [{}, ['url: is needed with type webhook: who is to be told']],
+  [{}, ['url: is required with type webhook']],
   [{ type: 'log', types: ['client.*', '*'] }, []],
   [
     { type: 'log', types: ['client.conected'] },
-    ['types: no event is called "client.conected"; src/plugin/README.md lists them'],
+    ['types: no event type matches "client.conected"; see docs/events.md for the list'],
   ],
-  [{ type: 'log', types: [] }, ["types: is empty; '*' is all"]],
-  [{ type: 'topic', tenant: 'a/b' }, ['tenant: "a/b" is not the name of a tenant']],
+  [{ type: 'log', types: [] }, ["types: is empty; use '*' for all events"]],
+  [{ type: 'topic', tenant: 'a/b' }, ['tenant: "a/b" is not a valid tenant name']],
 ] as [Partial<SinkOptions>, string[]][])('%j', (given, problems) => {
   expect(checkSink(optionsOf(given))).toEqual(problems)
 })

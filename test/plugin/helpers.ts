@@ -10,7 +10,7 @@ import type { AuthRequest } from '../../src/plugin/index.ts'
 
 export const tenant = (name: string): TenantId => name as TenantId
 
-/** Time that stands still until it is moved. */
+/** A clock that advances only when the test moves it. */
 export class ManualClock implements Clock {
   nowMs = 1_000_000
   readonly #timers = new Set<{ atMs: number; callback: () => void }>()
@@ -60,11 +60,11 @@ export function recordingLogger(): Logger & { lines: LogLine[] } {
   return { lines, debug: write('debug'), info: write('info'), warn: write('warn'), error: write('error') }
 }
 
-/** Figures by name and labels: `name{a=b}`. */
+/** Returns a source's metrics, keyed as `name{a=b}`. */
 export function figuresOf(source: MetricSource): Record<string, number> {
   const figures: Record<string, number> = {}
   const put: MetricSink['counter'] = (name, help, value, labels = {}) => {
-    if (!/^flockmq_[a-z_]+$/.test(name) || help === '') throw new Error(`Bad figure ${name}`)
+    if (!/^flockmq_[a-z_]+$/.test(name) || help === '') throw new Error(`Invalid metric ${name}`)
     const pairs = Object.entries(labels).map(([key, label]) => `${key}=${label}`)
     figures[pairs.length === 0 ? name : `${name}{${pairs.join(',')}}`] = value
   }
@@ -72,7 +72,7 @@ export function figuresOf(source: MetricSource): Record<string, number> {
   return figures
 }
 
-/** A folder that goes when the test ends. */
+/** Creates a directory that is removed when the test ends. */
 export function temporaryFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-plugin-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))

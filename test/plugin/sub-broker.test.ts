@@ -34,7 +34,7 @@ function setup(plugin: Partial<SubBrokerPlugin>) {
 const accept: SubBrokerPlugin['deliver'] = (deliveries) => deliveries.map(() => 'ok')
 const turn = () => new Promise((resolve) => setImmediate(resolve))
 
-test('a sub-broker gets what came together in one call, and what comes meanwhile in the next', async () => {
+test('batches messages that arrive together, and sends those that arrive during a call in the next one', async () => {
   const calls: string[] = []
   let answer = () => {}
   const deliver = (deliveries: readonly Delivery[]) => {
@@ -60,13 +60,13 @@ test('a sub-broker gets what came together in one call, and what comes meanwhile
   expect(figuresOf(gate)['flockmq_sub_broker_messages_total{plugin=store,result=taken}']).toBe(3)
 })
 
-test('each result holds for its own message; a receiver that is gone loses its route', async () => {
+test('applies each result to its own message, and removes the route of a receiver that no longer exists', async () => {
   const { give, told, dropped, routed } = setup({ deliver: () => ['ok', 'no-receiver', 'overloaded', 'failed'] })
   for (const receiver of ['a', 'b', 'c', 'd']) give(receiver)
   const failed = (receiver: string, why: string) =>
-    `${receiver} Cannot hand a message to "${receiver}" of sub-broker "store": ${why}`
+    `${receiver} Cannot deliver a message to receiver "${receiver}" of sub-broker "store": ${why}`
   await vi.waitFor(() => expect(told).toEqual(['a ok', 'b ok', failed('c', 'overloaded'), failed('d', 'failed')]))
-  // The publisher knows, and sends it again.
+  // Nothing counts as dropped, because the publisher gets the error and resends.
   expect(dropped).toEqual([])
   const route = { tenant: 't', filter: 'a/#', broker: 'store', receiver: 'b', incarnation: 7 }
   expect(routed).toEqual([{ op: 'remove', ...route }])
@@ -74,15 +74,17 @@ test('each result holds for its own message; a receiver that is gone loses its r
 
 test.each([
   ['throws', () => Promise.reject(new Error('bug'))],
-  ['forgets a result', () => []],
-  ['answers nonsense', () => ['taken' as 'ok']],
-] as [string, SubBrokerPlugin['deliver']][])('one that %s has failed for all of the call', async (_, deliver) => {
+  ['omits a result', () => []],
+  ['returns an invalid result', () => ['taken' as 'ok']],
+] as [string, SubBrokerPlugin['deliver']][])('a plugin that %s fails the whole batch', async (_, deliver) => {
   const { give, told } = setup({ deliver })
   give('a')
-  await vi.waitFor(() => expect(told).toEqual(['a Cannot hand a message to "a" of sub-broker "store": failed']))
+  await vi.waitFor(() =>
+    expect(told).toEqual(['a Cannot deliver a message to receiver "a" of sub-broker "store": failed']),
+  )
 })
 
-test('one that is late has failed', async () => {
+test('a call that times out fails', async () => {
   const { give, told, clock } = setup({ deliver: () => new Promise(() => {}) })
   give('a')
   await turn()
@@ -93,21 +95,21 @@ test('one that is late has failed', async () => {
 test.each([
   ['does not acknowledge', true, false],
   ['acknowledges, to a publisher that does not wait', false, true],
-])('one that %s keeps nobody waiting, and what it does not take is counted', async (_, waits, acknowledges) => {
+])('a plugin that %s blocks no publisher, and its failures are counted as drops', async (_, waits, acknowledges) => {
   const { give, told, dropped } = setup({ acknowledges, deliver: () => ['failed'] })
   give('a', waits)
   expect(told).toEqual(waits ? ['a ok'] : [])
   await vi.waitFor(() => expect(dropped).toEqual(['message.dropped unavailable', 'deliver.failed unavailable']))
 })
 
-test('a bounded number of bytes waits for one that is busy', async () => {
+test('limits the bytes queued for a busy plugin', async () => {
   const { give, told } = setup({ deliver: () => new Promise(() => {}) })
   await turn()
   for (let i = 0; i < 66; i++) give(String(i), true, 'x'.repeat(1 << 20))
-  expect(told).toEqual(['65 Cannot hand a message to "65" of sub-broker "store": overloaded'])
+  expect(told).toEqual(['65 Cannot deliver a message to receiver "65" of sub-broker "store": overloaded'])
 })
 
-test('it starts when the broker runs, tries again until it has, and adds and removes its own routes', async () => {
+test('starts the plugin once the broker runs, retries until it succeeds, and lets it add and remove routes', async () => {
   let starts = 0
   const { routed, logger, clock, gate } = setup({
     start: async (receivers: Receivers) => {

@@ -16,12 +16,12 @@ describe('the table', () => {
     expect(Object.keys(defaultSettings())).toEqual(Object.keys(SETTINGS))
   })
 
-  test('gives each setting a name of its own: of two that share one, the first would be without effect', () => {
+  test('has no duplicate names, which would hide a setting', () => {
     const names = [PROTOCOL_SETTINGS, CLIENT_SETTINGS, TENANT_SETTINGS, QUOTA_SETTINGS].flatMap(Object.keys)
     expect(new Set(names).size).toBe(names.length)
   })
 
-  test('every default is valid, live and explained', () => {
+  test('every setting is live, and has a valid default and a description', () => {
     expect(validateSettings(defaultSettings() as unknown as Record<string, unknown>)).toEqual([])
     for (const [name, option] of Object.entries(SETTINGS)) {
       expect(option.live, name).toBe(true)
@@ -29,7 +29,7 @@ describe('the table', () => {
     }
   })
 
-  test('plain clients work unchanged', () => {
+  test('the defaults do not restrict ordinary clients', () => {
     expect(defaultSettings()).toMatchObject({
       mqtt31Enabled: true,
       mqtt311Enabled: true,
@@ -64,7 +64,7 @@ describe('validation', () => {
     expect(validateSettings(overrides)).toEqual([expect.stringContaining(problem)])
   })
 
-  test('understands units and texts, and keeps what is valid', () => {
+  test('parses units and strings, and keeps the valid values', () => {
     const given = { packetBytesMax: '2MiB', sessionExpirySecondsMax: '1d', maximumQos: '1', retainEnabled: 'no way' }
     const { settings, errors } = parseSettings({ ...given, queueQos0: undefined })
     expect(settings).toEqual({ packetBytesMax: 2 * MIB, sessionExpirySecondsMax: 86_400, maximumQos: 1 })
@@ -98,7 +98,7 @@ describe('the source', () => {
     expect(settings.of(other).packetBytesMax).toBe(MIB)
   })
 
-  test('gives the same object until a value changes, then tells of the new one', () => {
+  test('returns the same object until a value changes, then notifies listeners', () => {
     let qos: 0 | 1 = 1
     const { settings } = source({}, { provide: (name) => (name === acme ? { maximumQos: qos } : null) })
     const told: string[] = []
@@ -132,7 +132,7 @@ describe('the source', () => {
     expect(settings.of(tenant('new')).topicAliasMax).toBe(3)
   })
 
-  test('what is set for all reaches every tenant, and none is put together anew that has nothing of its own', () => {
+  test('an override for all tenants reaches each one, without merging again for those that have no overrides', () => {
     const { settings } = source({ acme: { maximumQos: 1 } })
     const names = Array.from({ length: 1_000 }, (_, i) => tenant(`t${i}`))
     for (const name of [acme, ...names]) settings.of(name)
@@ -147,7 +147,7 @@ describe('the source', () => {
     expect(settings.of(acme)).toMatchObject({ maximumQos: 1, topicAliasMax: 3 })
   })
 
-  test('a refresh in steps reaches every tenant, also those that come meanwhile', () => {
+  test('an incremental refresh reaches every tenant, including those added meanwhile', () => {
     let qos: 0 | 1 = 1
     const { settings } = source({}, { provide: () => ({ maximumQos: qos }) })
     const tenants = Array.from({ length: 10 }, (_, i) => tenant(`t${i}`))
@@ -162,7 +162,7 @@ describe('the source', () => {
     expect(tenants.every((name) => settings.of(name).maximumQos === 1)).toBe(true)
   })
 
-  test('remembers a bounded number of tenants', () => {
+  test('caches a bounded number of tenants', () => {
     let asked = 0
     const plugin = {
       provide: () => {
@@ -178,7 +178,7 @@ describe('the source', () => {
     expect(asked).toBe(10)
   })
 
-  test('a plugin that throws or gives nonsense takes nothing away', () => {
+  test('a plugin that throws or returns invalid values leaves the settings unchanged', () => {
     let answer: () => Partial<TenantSettings> | null = () => ({ maximumQos: 1 })
     const { settings, logger } = source({}, { provide: () => answer() })
     settings.of(acme)
@@ -200,7 +200,7 @@ describe('the source', () => {
     ])
   })
 
-  test('a tenant may be called like a member of every object', () => {
+  test('a tenant may be named like a property of Object.prototype', () => {
     const { settings } = source({})
     expect(settings.of(tenant('constructor'))).toBe(settings.of(other))
     expect(settings.of(tenant('__proto__')).maximumQos).toBe(2)

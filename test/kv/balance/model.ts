@@ -8,10 +8,10 @@ export interface ModelRange extends Omit<Mutable<RangeView>, 'lag'> {
   lag: Record<string, number>
 }
 
-/** Entries that a new replica is behind. */
+/** The lag of a new replica, in entries. */
 const EMPTY_LAG = 1_000_000
 
-/** A cluster that does what is proposed, and insists that no proposal ever takes a quorum away. */
+/** A model cluster that executes proposals, and throws if one would cost a range its quorum. */
 export class Cluster {
   readonly stores = new Map<string, ModelStore>()
   readonly ranges = new Map<string, ModelRange>()
@@ -51,7 +51,7 @@ export class Cluster {
     return { self, stores: [...this.stores.values()], ranges: [...this.ranges.values()] }
   }
 
-  /** Time passes; learners of live stores catch up if `copied`. */
+  /** Advances time. If `copied` is true, learners on live stores catch up. */
   pass(ms: number, copied = true): void {
     this.nowMs += ms
     for (const store of this.stores.values()) if (!store.alive) store.deadForMs += ms
@@ -68,7 +68,7 @@ export class Cluster {
     this.elect()
   }
 
-  /** Ranges whose leader died get another, where a majority of voters lives; others have none. */
+  /** Replaces dead leaders in ranges that have a quorum, and leaves the others without a leader. */
   elect(): void {
     for (const range of this.ranges.values()) {
       if (range.leaderStore !== null && this.stores.get(range.leaderStore)?.alive && this.hasQuorum(range)) continue
@@ -94,7 +94,7 @@ export class Cluster {
   }
 
   #transfer(range: ModelRange, to: string): void {
-    if (!votersOf(range).includes(to)) throw new Error(`${to} is no voter of ${range.descriptor.id}`)
+    if (!votersOf(range).includes(to)) throw new Error(`${to} is not a voter of ${range.descriptor.id}`)
     if (!this.stores.get(to)?.alive || (range.lag[to] ?? 1) > 0) throw new Error(`${to} could not lead`)
     range.leaderStore = to
     range.ledForMs = 0

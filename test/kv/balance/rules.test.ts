@@ -13,7 +13,7 @@ import {
 } from '../../../src/kv/balance/index.ts'
 import { Cluster } from './model.ts'
 
-describe('rules that make no sense are refused by name', () => {
+describe('invalid rules are refused by name', () => {
   const cases: [string, Partial<Rules>][] = [
     ['enabled.nothing', { enabled: { nothing: true } as never }],
     ['enabled.catch-up', { enabled: { 'catch-up': false } }],
@@ -34,13 +34,13 @@ describe('rules that make no sense are refused by name', () => {
     expect(() => checkRules({ ...RULES, ...rules })).toThrow(`"${name}"`)
   })
 
-  test('the defaults are fine', () => {
+  test('the defaults are valid', () => {
     expect(() => checkRules(RULES)).not.toThrow()
   })
 })
 
 describe('rules as text', () => {
-  test('take the place of the built-in ones', () => {
+  test('override the defaults', () => {
     expect(rulesFrom([])).toEqual(RULES)
     const rules = rulesFrom([
       ['enabled.merge', 'true'],
@@ -83,11 +83,11 @@ describe('rules as text', () => {
   ]
   test.each(cases)('%s=%s is refused by name', (name, text) => {
     expect(() => rulesFrom([[name, text]])).toThrow(BrokerError)
-    expect(() => rulesFrom([[name, text]])).toThrow(`Cannot balance by these rules: "${name}"`)
+    expect(() => rulesFrom([[name, text]])).toThrow(`Invalid balancer rule: "${name}"`)
   })
 })
 
-test('one round has no more proposals than the rule allows, but a draining store is emptied at once', () => {
+test('a round respects proposalsMax, except for draining a store', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.addStore(id)
   for (let i = 0; i < 20; i++) cluster.addRange(`r${i}`, 'inbox', ['n1', 'n2', 'n3'])
@@ -97,7 +97,7 @@ test('one round has no more proposals than the rule allows, but a draining store
   expect(plan().filter(({ balancer }) => balancer === 'drain')).toHaveLength(20)
 })
 
-test('a range whose change never succeeds does not hold up the others for ever', () => {
+test('a range whose change keeps failing does not starve the others', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n3', 'n4']) cluster.addStore(id)
   for (let i = 0; i < 5; i++) cluster.addRange(`r${i}`, 'inbox', ['n1', 'n2', 'n3'])
@@ -107,7 +107,7 @@ test('a range whose change never succeeds does not hold up the others for ever',
   expect(turns).toEqual(['r0', 'r1', 'r2', 'r3', 'r4', 'r0'])
 })
 
-test('of three cold neighbours two are merged, whichever has its turn', () => {
+test('of three idle neighbours only two are merged, whichever is planned first', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n3']) cluster.addStore(id)
   const keys = [undefined, Uint8Array.of(1), Uint8Array.of(2), undefined]
@@ -120,16 +120,16 @@ test('of three cold neighbours two are merged, whichever has its turn', () => {
   expect([0, 1, 2].map(merged)).toEqual([['r0'], ['r1'], ['r0']])
 })
 
-test('a store that nobody speaks of is neither used nor replaced', () => {
+test('an unknown store is neither used nor replaced', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2', 'n4']) cluster.addStore(id)
   cluster.addRange('r1', 'inbox', ['n1', 'n2', 'n3'])
   expect(balance(cluster.landscape(), 0, RULES)).toEqual([])
   expect(explain(cluster.landscape(), 0, RULES, 'r1')).toContain('voter on n3: unknown store')
-  expect(explain(cluster.landscape(), 0, RULES, 'r2')).toEqual(['No store speaks of range "r2"'])
+  expect(explain(cluster.landscape(), 0, RULES, 'r2')).toEqual(['No node reports a range "r2"'])
 })
 
-test('a store that holds nothing may go at once', () => {
+test('a store without replicas can be decommissioned immediately', () => {
   const cluster = new Cluster()
   for (const id of ['n1', 'n2']) cluster.addStore(id)
   cluster.addRange('r1', 'inbox', ['n1'])

@@ -13,7 +13,7 @@ import { Cluster, type ModelRange } from './model.ts'
 
 type Options = Record<string, string | number | true>
 
-/** Says what balancers propose, and does it when told to. */
+/** The interpreter of the golden scripts. It prints the balancers' proposals, and executes them on request. */
 export class ScriptedCluster {
   readonly #cluster = new Cluster()
   #rules: Rules = { ...RULES, services: {} }
@@ -144,7 +144,7 @@ export class ScriptedCluster {
     return lines
   }
 
-  /** Does what is proposed until nothing more is; a minute passes after each round, and learners catch up. */
+  /** Executes proposals until there are none. After each round, a minute passes and learners catch up. */
   #settle(): string[] {
     const lines: string[] = []
     for (let round = 1; round <= 100; round++) {

@@ -5,10 +5,10 @@ import { seeds } from '../../sim/seeds.ts'
 import { Cluster, type ModelRange, votersOf } from './model.ts'
 
 const SERVICES = ['dist', 'inbox', 'retain'] as const
-/** Rounds, of a minute each, after which all must be at rest: the dead are given up after 15. */
+/** The number of one-minute rounds within which balancing must finish. Dead stores are replaced after 15. */
 const ROUNDS_MAX = 120
 
-describe('random clusters come to rest, whatever happened to them', () => {
+describe('random clusters converge after any disturbance', () => {
   for (const seed of seeds(30)) {
     test(`seed=${seed}`, { timeout: 30_000 }, () => {
       const world = new BalancedWorld(seed)
@@ -22,7 +22,7 @@ describe('random clusters come to rest, whatever happened to them', () => {
   }
 })
 
-test('every store takes its own part of one plan, in whatever order it heard of things', () => {
+test('every store executes its part of the same plan, regardless of the order of its reports', () => {
   for (const seed of seeds(10)) {
     const world = new BalancedWorld(seed)
     for (let round = 0; round < 10; round++) {
@@ -79,7 +79,7 @@ class BalancedWorld {
     this.cluster.addRange(id, service, order.slice(0, odd), order.slice(odd, odd + this.random.below(2)))
   }
 
-  /** Stores die, come back, leave, pause, join. */
+  /** Randomly kills, restarts, decommissions, drains or adds stores. */
   disturb(): void {
     if (this.random.below(3) === 0 && this.#stores < 10) this.addStore()
     for (const store of this.cluster.stores.values()) {
@@ -98,7 +98,7 @@ class BalancedWorld {
     this.cluster.pass(0, false)
   }
 
-  /** Rounds in which each store goes by what it heard, which may be old, and copies come slowly. */
+  /** Runs rounds in which each store plans from a possibly stale view, and replicas catch up slowly. */
   run(rounds: number, stale: boolean): void {
     for (let i = 0; i < rounds; i++) {
       this.#past = [...this.#past.slice(-3), structuredClone(this.cluster.landscape())]
@@ -114,7 +114,9 @@ class BalancedWorld {
     return balance(landscape, this.cluster.nowMs, this.rules)
   }
 
-  /** No state is seen twice on the way to rest, so nothing is done and undone. */
+  /**
+   * Runs until there are no more proposals, and checks that no state repeats, which would mean that a move was undone.
+   */
   comeToRest(): void {
     const seen = new Set<string>()
     this.cluster.pass(60_000)
@@ -131,7 +133,7 @@ class BalancedWorld {
     expect(this.plan(this.cluster.landscape()).map(said)).toEqual([])
   }
 
-  /** Voters rule: the largest odd number of the wished and the live ones; deaths alone leave three. All on stores that may hold them. */
+  /** Checks that each range has its target number of voters, all on eligible stores. See `voterCount` for the rule. */
   checkVoters(): void {
     const stores = [...this.cluster.stores.values()]
     for (const range of this.cluster.ranges.values()) {
@@ -144,7 +146,7 @@ class BalancedWorld {
       )
       const known = stores.filter((store) => store.roles.includes(service) && !store.decommissioning)
       const count = Math.max(oddOf(Math.min(wished, able.length)), oddOf(Math.min(wished, 3, known.length)))
-      // Without enough stores that take a replica it waits, with the voters it has.
+      // Without enough usable stores, the range keeps its current voters.
       if (able.length === 0 || free.length < count) continue
       const voters = votersOf(range)
       expect(voters.length, `voters of ${id}`).toBe(count)
@@ -152,7 +154,7 @@ class BalancedWorld {
     }
   }
 
-  /** The store may have to refuse what was proposed by an old landscape, as the range would. */
+  /** Executes a proposal, or rejects it as a real range would if it was planned from a stale view. */
   #offer(proposal: Proposal): void {
     const range = this.cluster.ranges.get(proposal.range)
     if (range === undefined || range.busy || range.leaderStore !== proposal.store) return
@@ -165,7 +167,7 @@ class BalancedWorld {
     this.cluster.apply(proposal)
   }
 
-  /** A range's leader knows itself who lives and who lags. */
+  /** Rejects a change using the leader's own knowledge of which replicas are alive and caught up. */
   #isUnsafe(range: ModelRange, changes: readonly { store: string; to: string }[]): boolean {
     const after = new Set(votersOf(range))
     for (const { store, to } of changes) {

@@ -42,7 +42,7 @@ test.each<[string, Faults, string]>([
   ['two nodes are down', each('ab', DOWN), ''],
   ['three nodes are down', each('cde', DOWN), 'ab'],
   ['three nodes without clients are down', each('cde', { up: false, servesClients: false }), ''],
-])('nodes that give way when %s', (_name, faults, expected) => {
+])('nodes that report not ready when %s', (_name, faults, expected) => {
   const running = [...'abcde'].filter((id) => faults[id]?.up !== false)
   expect(running.filter((id) => viewFrom(id, faults).betterElsewhere() !== null).join('')).toBe(expected)
 })

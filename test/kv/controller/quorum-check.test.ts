@@ -13,7 +13,7 @@ test.each([
   expect(hasMajority(rangeOn('a', 'b', 'c'), new Set(near))).toBe(expected)
 })
 
-test('a node is cut off from a service when no range has a majority, and not when one of many has none', () => {
+test('a node is cut off from a service only if none of its ranges has a quorum', () => {
   const ranges = [rangeOn('a', 'b', 'c'), rangeOn('c', 'd', 'e')]
   expect(isCutOff(ranges, new Set(['a', 'd']))).toBe(true)
   expect(isCutOff(ranges, new Set(['a', 'b']))).toBe(false)

@@ -22,12 +22,12 @@ async function setup(valueBytes: number, cutNear = (_service: string, at: Uint8A
   return { world, engine, sizes: new Sizes(engine, world.clock, cutNear), descriptor }
 }
 
-test('a small family is its range; nothing is read', async () => {
+test('a range in a small family gets the size of the family without a scan', async () => {
   const { sizes, descriptor, engine } = await setup(10)
   expect(sizes.of(descriptor())).toEqual({ bytes: engine.bytes('inbox'), middle: null })
 })
 
-test('a large range is walked through in slices, and has a middle', async () => {
+test('a large range is scanned in slices, which finds its middle key', async () => {
   const { world, sizes, descriptor } = await setup(40_000)
   expect(sizes.of(descriptor())).toEqual({ bytes: 0, middle: null })
   await world.runUntil(() => sizes.of(descriptor()).bytes > 0, 60_000)
@@ -37,7 +37,7 @@ test('a large range is walked through in slices, and has a middle', async () => 
   expect(Number(Buffer.from(middle!).toString())).toBeLessThan(KEYS * 0.55)
 })
 
-test('a part is measured for itself, and anew when it was cut', async () => {
+test('each range is measured separately, and again after a split', async () => {
   const { world, sizes, descriptor } = await setup(40_000)
   const part = descriptor(key(1_000), key(2_000))
   sizes.of(part)
@@ -49,7 +49,7 @@ test('a part is measured for itself, and anew when it was cut', async () => {
   expect(sizes.of(cut).bytes).toBe(500 * 40_006)
 })
 
-test('the middle lies where a cut may lie', async () => {
+test('the middle key is a valid split key', async () => {
   const thousands = (_service: string, at: Uint8Array) => Buffer.from(`${Buffer.from(at).toString('utf8', 0, 3)}000`)
   const { world, sizes, descriptor } = await setup(40_000, thousands)
   sizes.of(descriptor())

@@ -27,7 +27,7 @@ const tiding = (id: string, rest: Partial<RangeTiding> = {}): RangeTiding => ({
   ...rest,
 })
 
-/** The keys of all hosts in one place, as if each word reached everybody at once. */
+/** A fake overlay in which every key is immediately visible to all nodes. */
 function board() {
   const entries = new Map<string, KeyEntry>()
   const watchers: { prefix: string; watcher: (event: KeyEvent) => void }[] = []
@@ -54,7 +54,7 @@ function board() {
   return { keysOf, count: () => entries.size }
 }
 
-test('what is told is read as it was said', () => {
+test('a report survives encoding and decoding', () => {
   expect(decodeRangeTiding(encodeRangeTiding(tiding('r1')))).toEqual(tiding('r1'))
   const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: false }
   expect(decodeStoreTiding(encodeStoreTiding(store))).toEqual(store)
@@ -62,7 +62,7 @@ test('what is told is read as it was said', () => {
   expect(decodeStoreTiding(before)).toEqual({ ...store, diskBytes: 0 })
 })
 
-test('bytes of anybody are no tidings, and throw nothing', () => {
+test('arbitrary bytes decode to null and never throw', () => {
   const random = seededRandom(5)
   const [range, store] = [
     encodeRangeTiding(tiding('r1')),
@@ -83,7 +83,7 @@ test('bytes of anybody are no tidings, and throw nothing', () => {
   expect(decodeRangeTiding(newer)).toBeNull()
 })
 
-test('of two that say they lead, the later term counts; who leads no more says nothing', async () => {
+test('the higher term wins between two leaders, and a former leader withdraws its report', async () => {
   const world = new World({ seed: 1 })
   const { keysOf } = board()
   const [first, second] = [new Tidings(keysOf('h1'), world.clock), new Tidings(keysOf('h2'), world.clock)]
@@ -98,7 +98,7 @@ test('of two that say they lead, the later term counts; who leads no more says n
   expect(first.ranges()).toEqual([])
 })
 
-test('how long a range has been as it is counts from its last change, and its leader from its election', async () => {
+test('tracks the time since the last descriptor change and since the election', async () => {
   const world = new World({ seed: 1 })
   const tidings = new Tidings(board().keysOf('h1'), world.clock)
   const ages = () => tidings.ranges().map(({ changedForMs, ledForMs }) => [changedForMs, ledForMs].map(Math.round))
@@ -112,7 +112,7 @@ test('how long a range has been as it is counts from its last change, and its le
   expect(ages()).toEqual([[1_000, 6_000]])
 })
 
-test('what decides about replicas is told at once, figures now and then', async () => {
+test('publishes placement changes immediately, and rate limits size and load', async () => {
   const world = new World({ seed: 1 })
   const { keysOf } = board()
   const tidings = new Tidings(keysOf('h1'), world.clock)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Forgotten } from '../../../src/kv/controller/unknown-stores.ts'
 
-test('a store that gossip knows no more is missed since it was so first, until it is known again or nobody names it', () => {
+test('tracks how long a store has been unknown to gossip, until it is known again or no longer referenced', () => {
   const forgotten = new Forgotten()
   const look = (nowMs: number, known: string[], named = ['a', 'b', 'lost', 'b', 'lost']) =>
     Object.fromEntries(forgotten.look(named, new Set(known), nowMs))

@@ -6,7 +6,7 @@ import type { Bounds, Cursor, Engine, Family, Write } from '../../../src/kv/engi
 const bytes = (text: string) => new TextEncoder().encode(text)
 const text = (data: Uint8Array | undefined) => (data === undefined ? undefined : new TextDecoder().decode(data))
 
-/** What every engine promises: run it on each one. `open` gives a new, empty engine. */
+/** The test suite that every engine must pass. `open` returns a new, empty engine. */
 export function engineContract(name: string, open: () => Engine): void {
   const put = (key: string, value: string): Write => ({ type: 'put', key: bytes(key), value: bytes(value) })
   const del = (key: string): Write => ({ type: 'delete', key: bytes(key) })
@@ -29,7 +29,7 @@ export function engineContract(name: string, open: () => Engine): void {
   }
 
   describe(`engine contract: ${name}`, () => {
-    test('gives back what was put, and nothing else', async () => {
+    test('returns what was put, and nothing else', async () => {
       const engine = open()
       await write(engine, [put('a', '1'), put('', 'empty key'), put('b', '')])
       expect(text(engine.get('dist', bytes('a')))).toBe('1')
@@ -40,7 +40,7 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
-    test('takes a batch of many megabytes between small ones', async () => {
+    test('accepts a batch of many megabytes between small ones', async () => {
       const engine = open()
       const values = ['small', 'large'.repeat(1_200_000), 'again']
       for (const [i, value] of values.entries()) await write(engine, [put(`k${i}`, value)])
@@ -55,7 +55,7 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
-    test('a range deletion takes the start and leaves the end', async () => {
+    test('a deleteRange includes its start and excludes its end', async () => {
       const engine = open()
       await write(
         engine,
@@ -119,7 +119,7 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
-    test('what was read never changes', async () => {
+    test('returned values are not changed by later writes', async () => {
       const engine = open()
       await write(engine, [put('a', 'first')])
       const value = engine.get('dist', bytes('a'))
@@ -160,7 +160,7 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
-    test('close waits for writes under way, is idempotent, and later writes are refused', async () => {
+    test('close waits for pending writes and is idempotent, and later writes are refused', async () => {
       const engine = open()
       let landed = false
       const under = write(engine, [put('a', '1')]).then(() => (landed = true))
@@ -171,7 +171,7 @@ export function engineContract(name: string, open: () => Engine): void {
       await expect(write(engine, [put('b', '1')])).rejects.toMatchObject({ code: 'CLOSED' })
     })
 
-    test('does as a sorted list does, for any batches', async () => {
+    test('behaves like a sorted list for random batches', async () => {
       const key = fc.array(fc.integer({ min: 0, max: 3 }), { maxLength: 4 }).map((each) => Uint8Array.from(each))
       const value = fc.integer({ min: 0, max: 1_500 }).map((length) => new Uint8Array(length).fill(length))
       const one: fc.Arbitrary<Write> = fc.oneof(
@@ -217,7 +217,7 @@ function compare(engine: Engine, model: ListModel, probes: Uint8Array[]): void {
   all.close()
 }
 
-/** The plainest ordered map. */
+/** The reference model: a simple ordered map. */
 class ListModel {
   entries: [Uint8Array, Uint8Array][] = []
 

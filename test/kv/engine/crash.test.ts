@@ -32,7 +32,7 @@ function rows(engine: Engine, family: Family): [string, string][] {
   return all
 }
 
-/** Runs a child until it ends; `line` hears of each line that it printed. */
+/** Runs a child process until it exits, calling `line` for each line that it prints. */
 async function run(command: string, args: string[], line: (text: string, child: ChildProcess) => void): Promise<void> {
   const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   let rest = ''
@@ -44,7 +44,7 @@ async function run(command: string, args: string[], line: (text: string, child: 
   await once(child, 'close')
 }
 
-/** Runs the child and kills it once it has acknowledged so many batches; returns the numbers acknowledged. */
+/** Runs the child and kills it after `acknowledged` batches. Returns the acknowledged batch numbers. */
 async function runAndKill(kind: Kind, path: string, from: number, acknowledged: number): Promise<number[]> {
   const numbers: number[] = []
   await run(process.execPath, [CHILD, build, kind, path, String(from)], (line, child) => {
@@ -54,7 +54,7 @@ async function runAndKill(kind: Kind, path: string, from: number, acknowledged: 
   return numbers
 }
 
-/** What a crash must not change. Returns the number of the last batch. */
+/** Checks the invariants that must survive a crash. Returns the number of the last batch. */
 function checkWhole(engine: Engine, acknowledged: number): number {
   const inbox = rows(engine, 'inbox')
   const last = inbox.length
@@ -72,7 +72,7 @@ function checkWhole(engine: Engine, acknowledged: number): number {
 }
 
 describe.each(['rocksdb', 'rocksdb', 'lmdb', 'lmdb'] as const)('kill -9 of %s', (kind) => {
-  test('nothing acknowledged is lost, nothing is there in part, five times', { timeout: 120_000 }, async () => {
+  test('five crashes lose no acknowledged batch and leave no partial one', { timeout: 120_000 }, async () => {
     const path = newFolder()
     let last = 0
     for (let round = 0; round < 5; round++) {
@@ -85,7 +85,7 @@ describe.each(['rocksdb', 'rocksdb', 'lmdb', 'lmdb'] as const)('kill -9 of %s', 
   })
 })
 
-/** What a child says that goes on until the disk refuses a write. */
+/** Runs a child until the disk refuses a write, and returns its output. */
 async function untilRefused(kind: Kind, path: string, limit = ''): Promise<string[]> {
   const command = `${limit}exec "${process.execPath}" "${CHILD}" "${build}" ${kind} "${path}" 1`
   const lines: string[] = []
@@ -94,11 +94,11 @@ async function untilRefused(kind: Kind, path: string, limit = ''): Promise<strin
 }
 
 test.each([
-  // No file longer than 256 KiB: the log meets that first.
+  // Limits files to 256 KiB. The write-ahead log reaches that first.
   ['rocksdb', 'ulimit -f 512; ', () => newFolder()],
   ['lmdb', '', () => smallDisk(24)],
 ] as const)(
-  'a disk that refuses a write ends %s, and what it had acknowledged is there',
+  'a refused write fails %s, and its acknowledged batches survive',
   {
     timeout: 60_000,
   },

@@ -1,9 +1,9 @@
 /**
- * A process that writes until it is killed: `node disk-child.js BUILD ENGINE FOLDER FROM`. It prints the number of each batch
- * that was acknowledged, one a line, in the order of the answers; `failed` once the engine calls fatal.
+ * A process that writes until it is killed: `node disk-child.js BUILD ENGINE FOLDER FROM`. It prints the number of each
+ * acknowledged batch on its own line, in order, and `failed` when the engine calls `fatal`.
  *
- * Batch n puts key n into `inbox` and `retain`, and n into `meta`. Every tenth one fills `dist` with one value for all
- * keys, the next one empties it by a deleteRange too large for one atomic write.
+ * Batch n puts key n into `inbox` and `retain`, and n into `meta`. Every tenth batch fills `dist` with keys that share
+ * one value, and the next one empties it with a deleteRange that is too large for one atomic write.
  */
 import { pathToFileURL } from 'node:url'
 

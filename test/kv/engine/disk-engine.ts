@@ -6,10 +6,10 @@ import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../../.
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/engine.ts'
 
-/** Memory where the system has such a folder: what a test does not read back after a crash needs no disk. */
+/** A RAM-backed directory if the system has one. Tests that do not simulate a crash need no real disk. */
 export const MEMORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
-/** A new folder, removed after the test. */
+/** Creates a directory that is removed after the test. */
 export function newFolder(parent: string = tmpdir()): string {
   const folder = mkdtempSync(join(parent, 'flockmq-engine-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
@@ -18,7 +18,7 @@ export function newFolder(parent: string = tmpdir()): string {
 
 export const SMALL = { memtableBytes: 2 ** 22, cacheBytes: 2 ** 20 }
 
-/** An engine that is used at once and opens meanwhile: its first batch waits for that. */
+/** An engine that can be used while it is still opening. Its first batch waits for that. */
 export class OpeningEngine implements Engine {
   readonly persistent = true
   readonly #opening: Promise<RocksEngine | LmdbEngine>

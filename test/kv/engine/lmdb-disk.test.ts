@@ -35,8 +35,8 @@ async function fill(path: string, from: number, to: number): Promise<void> {
   await engine.close()
 }
 
-describe('lost writes are named, never served', () => {
-  test('a database of before', async () => {
+describe('lost writes are reported and the data is refused', () => {
+  test('an older copy of the database', async () => {
     const path = newFolder(MEMORY)
     await fill(path, 1, 40)
     cpSync(join(path, 'lmdb'), join(path, 'copy'), { recursive: true })
@@ -57,22 +57,22 @@ describe('lost writes are named, never served', () => {
     await next.close()
   })
 
-  test('no file', async () => {
+  test('a missing file', async () => {
     const path = newFolder(MEMORY)
     await fill(path, 1, 10)
     rmSync(dataOf(path))
     await expect(open(path)).rejects.toMatchObject({
-      message: expect.stringMatching(/batch 10 was durable.* holds none/),
+      message: expect.stringMatching(/batch 10 was durable.* is empty/),
     })
   })
 
-  test('a file that was cut', async () => {
+  test('a truncated file', async () => {
     const path = newFolder(MEMORY)
     await fill(path, 1, 100)
     truncateSync(dataOf(path), statSync(dataOf(path)).size - 8_192)
     await expect(open(path)).rejects.toMatchObject({
       code: 'STORAGE_FAILED',
-      message: expect.stringMatching(/data\.mdb" was cut: it has \d+ of \d+ bytes/),
+      message: expect.stringMatching(/data\.mdb" is truncated: it has \d+ of \d+ bytes/),
     })
     await expect(open(path, true)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
   })
@@ -89,14 +89,14 @@ describe('lost writes are named, never served', () => {
     expect(found).toBeGreaterThan(0)
     writeFileSync(dataOf(path), data)
     const engine = await open(path)
-    const damaged = { code: 'STORAGE_FAILED', message: expect.stringContaining('is damaged: its checksum differs') }
+    const damaged = { code: 'STORAGE_FAILED', message: expect.stringContaining('is damaged: checksum mismatch') }
     expect(() => engine.get('inbox', key(50))).toThrow(expect.objectContaining(damaged))
     expect(engine.get('inbox', key(49))).toHaveLength(1_000)
     expect(() => count(engine, 'inbox')).toThrow(expect.objectContaining(damaged))
     await engine.close()
   })
 
-  test('a newer format, which stays as it is', async () => {
+  test('a newer format, which is left unchanged', async () => {
     const path = newFolder(MEMORY)
     await fill(path, 1, 1)
     const { environment, own } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: [] })
@@ -108,7 +108,7 @@ describe('lost writes are named, never served', () => {
   })
 })
 
-test('a large deleteRange is one step for readers, with what comes before and after it', async () => {
+test('a large deleteRange is atomic for readers, together with the writes around it', async () => {
   const engine = await open(newFolder(MEMORY))
   const puts = Array.from({ length: 3_000 }, (_, n) => ({ type: 'put' as const, key: key(n), value: bytes('old') }))
   await engine.write({ writes: puts.map((write) => ({ family: 'inbox', write })), sync: true })
@@ -133,7 +133,7 @@ test('a large deleteRange is one step for readers, with what comes before and af
   await engine.close()
 })
 
-test('what lands together is seen together: between() opens cursors of one state', async () => {
+test('cursors opened in between() all see the same batch', async () => {
   const engine = await open(newFolder(MEMORY))
   const both = (n: number) =>
     engine.write({
@@ -159,7 +159,7 @@ test('what lands together is seen together: between() opens cursors of one state
   await engine.close()
 })
 
-test('what is free in the file counts as free space, and is written again', async () => {
+test('free pages in the file count as free space, and are reused', async () => {
   const path = newFolder(MEMORY)
   let stopLook = () => {}
   let look: (() => void) | null = null
@@ -193,7 +193,7 @@ test('what is free in the file counts as free space, and is written again', asyn
   await engine.close()
 })
 
-test('a write that hangs is reported, and no more once it is done', async () => {
+test('a hanging write is reported until it completes', async () => {
   let nowMs = 0
   const clock: Clock = { now: () => nowMs, monotonic: () => nowMs, after: () => () => {} }
   const engine = await LmdbEngine.open({ path: newFolder(MEMORY), clock })
@@ -209,7 +209,7 @@ test('a write that hangs is reported, and no more once it is done', async () => 
   expect(() => engine.cursor('inbox', {})).toThrow(expect.objectContaining({ code: 'CLOSED' }))
 })
 
-test('it outgrows the address space that it began with, also while old states are read', async () => {
+test('grows beyond its initial memory map, even while old snapshots are being read', async () => {
   const engine = await LmdbEngine.open({ path: newFolder(MEMORY), mapBytes: MIB })
   const old: Cursor[] = []
   for (let n = 0; n < 100; n++) {
@@ -225,7 +225,7 @@ test('it outgrows the address space that it began with, also while old states ar
   await engine.close()
 })
 
-test('more states than LMDB has readers for at first are read at once', async () => {
+test('supports more concurrent snapshots than the default reader limit of LMDB', async () => {
   const engine = await open(newFolder(MEMORY))
   const cursors = []
   for (let n = 0; n < 300; n++) {

@@ -7,13 +7,13 @@ import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
 
-// Each engine is a thread and some files: 40 to 100 ms.
+// Each engine starts a thread and creates files, which takes 40 to 100 ms.
 vi.setConfig({ testTimeout: 60_000 })
 
 engineContract('lmdb', () => new OpeningEngine('lmdb'))
 oldCursors('lmdb', () => new OpeningEngine('lmdb'))
 
-/** Parts of keys at and around the length at which they are cut: keys share up to three of them. */
+/** Key segments with lengths at and around the chunk size. Keys share up to three of them. */
 const PARTS = [
   ...['', 'a', 'z'].map((text) => Buffer.from(text)),
   ...['a', 'b', 'z'].flatMap((char) => [-1, 0, 1].map((more) => Buffer.alloc(CHUNK_BYTES + more, char))),
@@ -32,7 +32,7 @@ function someWrite(random: Random): { family: Family; write: Write } {
   return { family: 'retain', write: { type: 'put', key, value: Buffer.from([random.below(256)]) } }
 }
 
-/** Short, for a readable difference. */
+/** Abbreviates a key, so that diffs are readable. */
 const nameOf = (key: Uint8Array) =>
   Buffer.from(key)
     .toString('latin1')
@@ -44,7 +44,7 @@ function rowsOf(cursor: Cursor): string[] {
   return rows
 }
 
-/** Where a cursor stands after each of some moves. */
+/** Returns a cursor's position after each of a series of moves. */
 function moves(cursor: Cursor, targets: readonly Uint8Array[]): string[] {
   const places: string[] = []
   const note = (valid: boolean) => places.push(valid ? `${nameOf(cursor.key)}=${cursor.value[0]}` : '-')
@@ -58,7 +58,7 @@ function moves(cursor: Cursor, targets: readonly Uint8Array[]): string[] {
   return places
 }
 
-test.each([1, 2, 3, 4])('keys that LMDB does not take are as any others, seed %i', async (seed) => {
+test.each([1, 2, 3, 4])('keys longer than LMDB allows behave like any others, seed %i', async (seed) => {
   const random = seededRandom(seed)
   const engine: Engine = new OpeningEngine('lmdb')
   const model = new MemoryEngine()
@@ -78,7 +78,7 @@ test.each([1, 2, 3, 4])('keys that LMDB does not take are as any others, seed %i
     }
   }
   for (const { cursor, rows } of old) expect(rowsOf(cursor)).toEqual(rows)
-  // Nothing is left behind: neither rows nor ways to them.
+  // Deleting everything must leave neither rows nor links to nodes.
   const all: Write = { type: 'deleteRange', start: new Uint8Array(0), end: Buffer.alloc(4 * CHUNK_BYTES, 0xff) }
   await engine.write({ writes: [{ family: 'retain', write: all }], sync: true })
   expect(engine.bytes('retain')).toBe(0)

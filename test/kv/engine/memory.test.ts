@@ -18,7 +18,7 @@ const key = (n: number) => {
 }
 
 describe('tree', () => {
-  test.each([1, 2, 3])('stays ordered and whole through growth and decay, seed %i', (seed) => {
+  test.each([1, 2, 3])('stays ordered and complete while it grows and shrinks, seed %i', (seed) => {
     const random = seededRandom(seed)
     const tree = new Tree()
     const model = new Map<number, number>()
@@ -50,7 +50,7 @@ describe('tree', () => {
     expect([tree.count, tree.bytes]).toEqual([0, 0])
   })
 
-  test('many snapshots at once, each with its own state', () => {
+  test('concurrent snapshots each keep their own state', () => {
     const random = seededRandom(7)
     const tree = new Tree()
     const kept: { cursor: ReturnType<Tree['cursor']>; state: string }[] = []
@@ -71,7 +71,7 @@ describe('tree', () => {
     for (const { cursor, state } of kept) expect(list(cursor)).toBe(state)
   })
 
-  test('a long value is kept once, and not the buffer it came in', () => {
+  test('a long value is stored once, without pinning the buffer it came in', () => {
     const tree = new Tree()
     const packet = new Uint8Array(1_000_000)
     tree.put(key(1), packet.subarray(0, 2_000))
@@ -101,7 +101,7 @@ describe('simulated disk', () => {
     expect(() => engine.get('dist', key(1))).toThrow('crashed')
   })
 
-  test('batches under way may survive, in their order', async () => {
+  test('batches in flight may survive a crash, in order', async () => {
     const engine = disk()
     await engine.write(put(1, true))
     await engine.write(put(2, false))
@@ -112,7 +112,7 @@ describe('simulated disk', () => {
     expect([has(next), next.durable()]).toEqual([[1, 2, 3], 3])
   })
 
-  test('a damaged log loses durable batches, and the number shows it', async () => {
+  test('a damaged log loses durable batches, which the batch number shows', async () => {
     const engine = disk()
     for (const n of [1, 2, 3]) await engine.write(put(n, true))
     const next = engine.crash({ tornDurable: 2 })
@@ -126,7 +126,7 @@ describe('simulated disk', () => {
     await expect(engine.write(put(2, true))).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
   })
 
-  test('a hung disk answers after it resumes', async () => {
+  test('a hung disk completes its writes after it resumes', async () => {
     const engine = disk()
     engine.hang()
     let done = false

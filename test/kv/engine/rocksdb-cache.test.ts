@@ -21,7 +21,7 @@ describe('the cache of a family', () => {
   const keep = (cache: FamilyCache, key: string, value?: string) =>
     cache.keep(bytes(key), value === undefined ? undefined : bytes(value))
 
-  test('keeps what was read, also that there is nothing', () => {
+  test('caches values and missing keys', () => {
     const cache = new FamilyCache(10_000)
     expect(find(cache, 'a')).toBeUndefined()
     keep(cache, 'a', '1')
@@ -30,7 +30,7 @@ describe('the cache of a family', () => {
     expect(find(cache, 'b')).toMatchObject({ value: undefined })
   })
 
-  test('knows nothing of a key while it changes, then its new value if it had the old one', () => {
+  test('misses while a key is being written, then has its new value if it had the old one', () => {
     const cache = new FamilyCache(10_000)
     keep(cache, 'a', '1')
     for (const write of [put('a', '2'), put('b', '2'), put('c', '2'), { type: 'delete', key: bytes('d') } as const]) {
@@ -50,7 +50,7 @@ describe('the cache of a family', () => {
     expect([find(cache, 'a'), find(cache, 'd')].map((each) => each?.value)).toEqual([undefined, bytes('3')])
   })
 
-  test('a deleteRange takes what lies in it, from its begin on, and nothing else', () => {
+  test('a deleteRange evicts exactly the keys in its range, from the moment it begins', () => {
     const cache = new FamilyCache(100_000)
     for (const key of ['a', 'b', 'c']) keep(cache, key, '1')
     cache.begin(put('b', '2'))
@@ -73,7 +73,7 @@ describe('the cache of a family', () => {
     expect(find(cache, 'c')).toBeUndefined()
   })
 
-  test('is bounded, keeps what is used, and a key that changes often counts once', () => {
+  test('is bounded, keeps hot keys, and counts a frequently updated key once', () => {
     const cache = new FamilyCache(100 * 1_024)
     for (let n = 0; n < 10_000; n++) {
       keep(cache, 'used', 'x')
@@ -91,7 +91,7 @@ describe('the cache of a family', () => {
     expect(find(cache, 'still')).toBeDefined()
   })
 
-  test('tells apart two keys of one hash: the later one is kept', () => {
+  test('distinguishes two keys with the same hash, and keeps the later one', () => {
     const cache = new FamilyCache(10_000)
     const [first, second] = collidingKeys().map(text) as [string, string]
     keep(cache, first, '1')
@@ -103,7 +103,7 @@ describe('the cache of a family', () => {
     expect([find(cache, first), find(cache, second)?.value]).toEqual([undefined, bytes('2')])
   })
 
-  test('does not hold on to the memory that a value came in', () => {
+  test('does not pin the buffer that a value came in', () => {
     const cache = new FamilyCache(10_000)
     const frame = new Uint8Array(100_000)
     for (const length of [10, 4_500]) {
@@ -113,7 +113,7 @@ describe('the cache of a family', () => {
     }
   })
 
-  test('holds no more memory than it may, where what stays was kept among much that was replaced', () => {
+  test('stays within its memory limit when live entries are scattered among replaced ones', () => {
     const cache = new FamilyCache(200_000)
     const names = Array.from({ length: 100 }, (_, i) => `stays${i}`)
     cache.keep(bytes('hot'), new Uint8Array(1_000))
@@ -130,7 +130,7 @@ describe('the cache of a family', () => {
   })
 })
 
-test.each([1, 2, 3])('reads are those of the database, whatever is under way, seed %i', async (seed) => {
+test.each([1, 2, 3])('reads agree with the database during concurrent writes, seed %i', async (seed) => {
   const random = seededRandom(seed)
   const engine = await RocksEngine.open({ path: newFolder(MEMORY), tuning: { ...SMALL, readCacheBytes: 20_000 } })
   const name = () => String(random.below(60)).padStart(2, '0')

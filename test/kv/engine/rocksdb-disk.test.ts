@@ -22,7 +22,7 @@ import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
 import { MEMORY, newFolder, SMALL } from './disk-engine.ts'
 
-// Each engine is a thread and some files: 40 to 100 ms, more on a busy machine.
+// Each engine starts a thread and creates files, which takes 40 to 100 ms, or more on a busy machine.
 vi.setConfig({ testTimeout: 30_000 })
 
 const bytes = (text: string) => new TextEncoder().encode(text)
@@ -49,7 +49,7 @@ function logs(path: string): string[] {
     .map((name) => join(folder, name))
 }
 
-/** A folder whose database holds 100 durable batches, closed; the log holds them all. */
+/** Returns the directory of a closed database with 100 durable batches, all still in the write-ahead log. */
 async function filledFolder(): Promise<string> {
   const path = newFolder(MEMORY)
   const engine = await open(path)
@@ -58,7 +58,7 @@ async function filledFolder(): Promise<string> {
   return path
 }
 
-describe('a damaged log is named, never served', () => {
+describe('a damaged write-ahead log is reported and refused', () => {
   const longest = (path: string) => logs(path).sort((a, b) => statSync(b).size - statSync(a).size)[0]!
   const damages: [string, (log: string) => void][] = [
     [
@@ -69,7 +69,7 @@ describe('a damaged log is named, never served', () => {
         writeFileSync(log, data)
       },
     ],
-    ['cut in the middle', (log) => truncateSync(log, Math.floor(statSync(log).size / 2))],
+    ['truncated in the middle', (log) => truncateSync(log, Math.floor(statSync(log).size / 2))],
     ['gone', (log) => rmSync(log)],
   ]
   test.each(damages)('%s', async (_, damage) => {
@@ -91,7 +91,7 @@ describe('a damaged log is named, never served', () => {
   })
 })
 
-describe('the side file', () => {
+describe('the durable marker', () => {
   const tear = (path: string, at: number) => {
     const file = join(path, 'durable')
     const data = readFileSync(file)
@@ -99,7 +99,7 @@ describe('the side file', () => {
     writeFileSync(file, data)
   }
 
-  test.each([0, 512])('a torn slot at %i leaves the other one', async (at) => {
+  test.each([0, 512])('survives a torn slot at offset %i', async (at) => {
     const path = await filledFolder()
     tear(path, at)
     const engine = await open(path)
@@ -107,7 +107,7 @@ describe('the side file', () => {
     await engine.close()
   })
 
-  test('without a valid slot nobody knows what is lost', async () => {
+  test('without a valid slot, the database is refused because losses cannot be ruled out', async () => {
     const path = await filledFolder()
     tear(path, 3)
     tear(path, 512 + 9)
@@ -121,12 +121,12 @@ describe('the side file', () => {
     await (await open(path)).close()
   })
 
-  test('has each durable batch by the time that it is answered, without a close', async () => {
+  test('records each durable batch before it is acknowledged, without a close', async () => {
     const path = newFolder(MEMORY)
     const engine = await open(path)
     for (let n = 1; n <= 20; n++) {
       await put(engine, n)
-      // The higher of both slots: a copy must not hold up what the engine writes.
+      // Read the higher of both slots from a copy, so that the engine's own writes are not disturbed.
       copyFileSync(join(path, 'durable'), join(path, 'copy'))
       const copy = readFileSync(join(path, 'copy'))
       const numbers = [0, 512].filter((at) => copy.length > at + 8).map((at) => Number(copy.readBigUInt64LE(at)))
@@ -147,8 +147,8 @@ describe('the side file', () => {
   })
 })
 
-describe('what may not be opened', () => {
-  test.runIf(existsSync('/dev/full'))('one whose side file cannot be written, until it can', async () => {
+describe('opening is refused for', () => {
+  test.runIf(existsSync('/dev/full'))('a database whose durable marker cannot be written, until it can', async () => {
     const path = newFolder(MEMORY)
     symlinkSync('/dev/full', join(path, 'durable'))
     await expect(open(path)).rejects.toMatchObject({
@@ -167,7 +167,7 @@ describe('what may not be opened', () => {
     await engine.close()
   })
 
-  test('one of a newer format, which stays as it is', async () => {
+  test('a database of a newer format, which is left unchanged', async () => {
     const path = await filledFolder()
     await withDatabase(path, (binding, database, columns) => {
       const batch = binding.batch_init()
@@ -194,7 +194,7 @@ describe('a large deleteRange', () => {
     return engine
   }
 
-  test('is one step for readers, with what comes before and after it in its batch and in its group', async () => {
+  test('is atomic for readers, together with the other writes of its batch and group', async () => {
     const engine = await filled(newFolder(MEMORY))
     const before = engine.cursor('inbox', {})
     const large = (['00000001', '00000002'] as const).map((text, i): { family: Family; write: Write } => ({
@@ -225,7 +225,7 @@ describe('a large deleteRange', () => {
     await engine.close()
   })
 
-  test('is never seen half done, however long it takes', async () => {
+  test('is never visible half done, however long it takes', async () => {
     const engine = await filled(newFolder(MEMORY))
     const mark = (text: string): { family: Family; write: Write } => ({
       family: 'retain',
@@ -234,7 +234,7 @@ describe('a large deleteRange', () => {
     const ranges = Array.from({ length: 200 }, () => ({ family: 'inbox' as const, write: range('0', '1') }))
     const done = engine.write({ writes: [mark('first'), ...ranges, mark('last')], sync: true })
     await new Promise((resolve) => process.nextTick(resolve))
-    // The worker lands it while this thread reads without a pause.
+    // The worker writes the batch while this thread reads continuously.
     const endMs = performance.now() + 10_000
     while (engine.get('retain', bytes('first')) === undefined) expect(performance.now()).toBeLessThan(endMs)
     expect(engine.get('retain', bytes('last'))).toBeDefined()
@@ -248,7 +248,7 @@ describe('a large deleteRange', () => {
     let record: Uint8Array | undefined
     const engine = await filled(path)
     await engine.close()
-    // The record of a batch with a deleteRange and a put, made by the code that the engine uses.
+    // Build the pending record of a batch with a deleteRange and a put, using the engine's own code.
     const { Group } = await import('../../../src/kv/engine/disk/write-group.ts')
     const group = new Group(new ArrayBuffer(64))
     const after: Write = { type: 'put', key: bytes('00000005'), value: bytes('after') }
@@ -274,7 +274,7 @@ describe('a large deleteRange', () => {
     })
   })
 
-  test('an empty or reversed one beside it does nothing', async () => {
+  test('is unaffected by an empty or reversed range in the same batch', async () => {
     const engine = await filled(newFolder(MEMORY))
     const writes = [range('2', '1'), range('1', '1'), range('00001000', '1')]
     await engine.write({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: true })
@@ -283,14 +283,14 @@ describe('a large deleteRange', () => {
   })
 })
 
-test('the log is bounded although one family alone is written', async () => {
+test('the write-ahead log is bounded even if only one family is written', async () => {
   const path = newFolder(MEMORY)
-  // With less, the memtables of small families are raised to their least size, and the bound of the log with them.
+  // With less, RocksDB raises the memtables of small families to its minimum size, and the log limit with them.
   const memtableBytes = 2 ** 23
   const engine = await RocksEngine.open({ path, tuning: { ...SMALL, memtableBytes } })
   const bound = 4 * memtableBytes
   let most = 0
-  // Values far smaller than a memtable: else each fills one, and what waits for a flush is as large as the values are.
+  // Values must be far smaller than a memtable, or each fills one and the unflushed data grows with the value size.
   const size = 2 ** 17
   for (let n = 0; n < (2.5 * bound) / size; n++) {
     await put(engine, n, size, false)
@@ -299,12 +299,13 @@ test('the log is bounded although one family alone is written', async () => {
       logs(path).reduce((sum, log) => sum + (statSync(log, { throwIfNoEntry: false })?.size ?? 0), 0),
     )
   }
-  // What is written while a flush runs comes on top. However late that is, writes stop when the family's memtables are full.
+  // Writes during a flush come on top of the limit. Even with a late flush, they stop once the family's memtables are
+  // full.
   expect(most).toBeLessThan(1.5 * bound)
   await engine.close()
 })
 
-test('what lands together is seen together: between() opens cursors of one state', async () => {
+test('cursors opened in between() all see the same batch', async () => {
   const engine = await open(newFolder(MEMORY))
   const both = (n: number) =>
     engine.write({
@@ -332,7 +333,7 @@ test('what lands together is seen together: between() opens cursors of one state
   await engine.close()
 })
 
-test('a write that hangs is reported, and no more once it is done', async () => {
+test('a hanging write is reported until it completes', async () => {
   let nowMs = 0
   const clock: Clock = { now: () => nowMs, monotonic: () => nowMs, after: () => () => {} }
   const engine = await RocksEngine.open({ path: newFolder(MEMORY), tuning: SMALL, clock })
@@ -348,7 +349,7 @@ test('a write that hangs is reported, and no more once it is done', async () => 
   await engine.close()
 })
 
-test('stats count what is in memory only', async () => {
+test('stats include data that is only in memtables', async () => {
   const engine = await open(newFolder(MEMORY))
   for (let n = 0; n < 100; n++) await put(engine, n, 500, false)
   expect(engine.bytes('inbox')).toBe(100 * 508)
@@ -358,7 +359,7 @@ test('stats count what is in memory only', async () => {
   expect(() => engine.cursor('inbox', {})).toThrow(expect.objectContaining({ code: 'CLOSED' }))
 })
 
-test('what follows from the last write before a close may still read', async () => {
+test('the continuation of the last write before a close can still read', async () => {
   const engine = await open(newFolder(MEMORY))
   const write = put(engine, 1).then(() => count(engine, 'inbox'))
   const closed = engine.close()
@@ -368,7 +369,7 @@ test('what follows from the last write before a close may still read', async () 
 
 test('stats follow the files of each family', async () => {
   const engine = await open(newFolder(MEMORY))
-  // Random, since lower levels are compressed.
+  // Use random values, because lower levels are compressed.
   for (let n = 0; n < 12; n++) {
     const write: Write = { type: 'put', key: key(n), value: randomBytes(2 ** 20) }
     await engine.write({ writes: [{ family: 'inbox', write }], sync: false })
@@ -386,7 +387,7 @@ test('stats follow the files of each family', async () => {
 
 type Native = Awaited<ReturnType<typeof openDatabase>>
 
-/** Opens what an engine has closed, below it. */
+/** Opens a closed engine's database directly through the binding. */
 async function withDatabase(
   path: string,
   work: (

@@ -14,9 +14,9 @@ test.each([
 })
 
 test.each([
-  [{ name: 'linux', arch: 'arm64', flags: undefined }, 'no binary of it for linux-arm64'],
-  [{ name: 'win32', arch: 'x64', flags: undefined }, 'no binary of it for win32-x64'],
-  [{ name: 'darwin', arch: 'x64', flags: undefined }, 'no binary of it for darwin-x64'],
+  [{ name: 'linux', arch: 'arm64', flags: undefined }, 'no prebuilt binary for linux-arm64'],
+  [{ name: 'win32', arch: 'x64', flags: undefined }, 'no prebuilt binary for win32-x64'],
+  [{ name: 'darwin', arch: 'x64', flags: undefined }, 'no prebuilt binary for darwin-x64'],
   [{ name: 'linux', arch: 'x64', flags: ['sse2', 'bmi2', 'fma'] }, 'avx2, movbe'],
   [{ name: 'linux', arch: 'x64', flags, glibc: null }, 'another C library'],
   [{ name: 'linux', arch: 'x64', flags, glibc: '2.31' }, 'this system has 2.31'],
@@ -30,6 +30,6 @@ test.each([
     },
     'needs GLIBCXX 3.4.30',
   ],
-] as const)('%j lacks something that is named', (platform, text) => {
+] as const)('names the missing requirement of %j', (platform, text) => {
   expect(whatLacks(platform)).toContain(text)
 })

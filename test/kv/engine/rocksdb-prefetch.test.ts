@@ -8,7 +8,7 @@ import { MEMORY, newFolder } from './disk-engine.ts'
 const keyOf = (i: number) => Buffer.from(String(i).padStart(4, '0'))
 const scanFrom = (i: number): Scan => ({ start: keyOf(i), end: keyOf(2_000), keysMax: 100, bytesMax: 1 << 20 })
 
-/** With 2,000 keys that are in its files alone. */
+/** Opens an engine with 2,000 keys that are only in its SST files. */
 async function coldEngine(prefetchFromBytes = 0) {
   const path = newFolder(MEMORY)
   const first = await RocksEngine.open({ path })
@@ -32,7 +32,7 @@ function count(engine: RocksEngine, scan: Scan): number {
   return found
 }
 
-test('what is prefetched is read without the disk, and little else; damage is left for the read to find', async () => {
+test('prefetched keys, and few others, are read from the cache, and corruption is left for the read to report', async () => {
   const { engine, emptyFiles } = await coldEngine()
   await engine.prefetch('inbox', scanFrom(100))
   emptyFiles()
@@ -46,7 +46,7 @@ test('a small family is not prefetched', async () => {
   expect(engine.prefetch('inbox', scanFrom(0))).toBeNull()
 })
 
-test('an engine that closes leaves nobody waiting, and prefetches no more', async () => {
+test('closing the engine resolves pending prefetches and accepts no new ones', async () => {
   const { engine } = await coldEngine()
   const waiting = Array.from({ length: 50 }, (_, i) => engine.prefetch('inbox', scanFrom(i)))
   await engine.close()

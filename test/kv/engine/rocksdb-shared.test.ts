@@ -23,7 +23,7 @@ async function open(path: string, options: Partial<RocksOptions> = {}): Promise<
   return RocksEngine.open({ path, tuning: SMALL, ...options })
 }
 
-/** How often a text is in the write-ahead logs. */
+/** Counts the occurrences of a text in the write-ahead logs. */
 function inLog(path: string, what: string): number {
   const folder = join(path, 'rocksdb')
   const logs = readdirSync(folder).filter((name) => name.endsWith('.log'))
@@ -38,7 +38,7 @@ function valuesOf(engine: RocksEngine, family: Family = 'inbox'): Uint8Array[] {
   return values
 }
 
-test('a value of many keys is written once, read from each, and again after a restart', async () => {
+test('a value shared by many keys is written once and readable through each, also after a restart', async () => {
   const path = newFolder(MEMORY)
   const value = text(`shared ${'x'.repeat(1_000)}`)
   let engine = await open(path)
@@ -53,14 +53,14 @@ test('a value of many keys is written once, read from each, and again after a re
     await engine.close()
     engine = await open(path)
   }
-  // The next shared value does not take the place of the first.
+  // A new shared value must not overwrite the first.
   const second = text(`second ${'x'.repeat(1_000)}`)
   await engine.write({ writes: toMany(100, second, 100), sync: true })
   expect([engine.get('inbox', key(0)), engine.get('inbox', key(100))]).toEqual([value, second])
   await engine.close()
 })
 
-test('few keys, short values and equal bytes of two arrays are written out', async () => {
+test('few keys, short values and equal but distinct arrays are not deduplicated', async () => {
   const path = newFolder(MEMORY)
   const engine = await open(path)
   const long = 'x'.repeat(1_000)
@@ -71,7 +71,7 @@ test('few keys, short values and equal bytes of two arrays are written out', asy
   await engine.close()
 })
 
-test('a value that looks like a reference stays a value', async () => {
+test('a value that looks like a reference is read back unchanged', async () => {
   const path = newFolder(MEMORY)
   const engine = await open(path)
   const value = referenceTo(7, 1_000, 2)
@@ -82,7 +82,7 @@ test('a value that looks like a reference stays a value', async () => {
   await engine.close()
 })
 
-test('what no key refers to is swept up; what one does refer to stays', async () => {
+test('unreferenced values are collected, and referenced ones stay', async () => {
   const path = newFolder(MEMORY)
   let engine = await open(path, { sharedSlackBytes: 50_000 })
   const filled = (n: number) => text(`value ${n} `.padEnd(1_000, '.'))
@@ -93,7 +93,7 @@ test('what no key refers to is swept up; what one does refer to stays', async ()
     })),
     sync: false,
   })
-  // Of every third value one key stays; the others are deleted, and a cursor still sees value 1.
+  // One key of every third value stays. The others are deleted, while a cursor still sees value 1.
   for (let n = 0; n < 40; n++) await engine.write({ writes: toMany(10, filled(n), n * 10), sync: false })
   const cursor = engine.cursor('inbox', {})
   cursor.seek(key(10))
@@ -116,7 +116,7 @@ test('what no key refers to is swept up; what one does refer to stays', async ()
   await engine.close()
 })
 
-test('a start finds what the process before had left', async () => {
+test('collects the garbage that the previous process left', async () => {
   const path = newFolder(MEMORY)
   let engine = await open(path)
   const writes = (n: number) => toMany(10, text(`${n}`.padEnd(1_000, '.')), 0)

@@ -3,7 +3,7 @@ import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
 
-// Each engine is a thread and some files: 40 to 100 ms.
+// Each engine starts a thread and creates files, which takes 40 to 100 ms.
 vi.setConfig({ testTimeout: 60_000 })
 
 engineContract('rocksdb', () => new OpeningEngine())

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { onTestFinished } from 'vitest'
 import { newFolder } from './disk-engine.ts'
 
-/** A folder on a file system of its own, of so many MiB; null where this user may not mount one. */
+/** Mounts a separate file system of this many MiB and returns its path, or null if this user cannot mount one. */
 export function smallDisk(mebibytes: number): string | null {
   const path = newFolder()
   try {

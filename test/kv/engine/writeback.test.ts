@@ -4,7 +4,7 @@ import { World } from '../../sim/world.ts'
 
 const MIB = 1024 * 1024
 
-/** A folder whose files a test lets grow. */
+/** Creates a fake directory whose files the test can grow. */
 function setup() {
   const world = new World({ seed: 1 })
   const sizes = new Map<string, number>([['1.sst', MIB]])
@@ -29,7 +29,7 @@ function setup() {
   return { world, sizes, synced, open, broken, writeback }
 }
 
-test('files that grow are synced bit by bit, until they are whole', async () => {
+test('growing files are synced incrementally until they are complete', async () => {
   const { world, sizes, synced, open, writeback } = setup()
   writeback.wrote(3 * MIB)
   await world.run(1_000)
@@ -46,7 +46,7 @@ test('files that grow are synced bit by bit, until they are whole', async () => 
   const { length } = synced
   sizes.set('3.sst', MIB)
   await world.run(5_000)
-  expect(synced).toHaveLength(length) // Nothing is looked at where nothing is written.
+  expect(synced).toHaveLength(length) // Nothing is polled while nothing is written.
   writeback.wrote(4 * MIB)
   await world.run(100)
   expect(synced.at(-1)).toBe('3.sst 1')
@@ -54,7 +54,7 @@ test('files that grow are synced bit by bit, until they are whole', async () => 
   expect([...open]).toEqual([])
 })
 
-test('a file that cannot be synced is let go', async () => {
+test('a file that cannot be synced is closed', async () => {
   const { world, sizes, open, writeback, broken } = setup()
   writeback.wrote(4 * MIB)
   await world.run(60)
@@ -65,7 +65,7 @@ test('a file that cannot be synced is let go', async () => {
   await writeback.stop()
 })
 
-test('a file that goes meanwhile is let go, and nothing runs after the stop', async () => {
+test('a file that is deleted meanwhile is closed, and nothing runs after stop', async () => {
   const { world, sizes, synced, open, writeback } = setup()
   writeback.wrote(4 * MIB)
   await world.run(60)

@@ -7,9 +7,9 @@ export interface GroupOptions {
   seed: number
   voters: number
   learners: number
-  /** Processes beside the replicas, which talk to them. */
+  /** The number of client processes, which talk to the replicas. */
   clients: number
-  /** Clocks run up to so much faster or slower than time, in percent. */
+  /** The maximum clock drift, in percent. */
   driftPercent: number
   lossPercent: number
   /** Mean time between events of each kind, in ms; 0 = never. */
@@ -17,44 +17,44 @@ export interface GroupOptions {
   partitionMs: number
   pauseMs: number
   transferMs: number
-  /** How long such an event lasts at most, in ms. */
+  /** The maximum duration of such an event, in ms. */
   lastsMs: number
 }
 
-/** A process: a replica with its Raft node, or a client without. */
+/** A simulated process: a replica with a Raft node, or a client without one. */
 export interface Member {
   id: ReplicaId
   name: string
   host: Host | null
-  /** Counts its starts. */
+  /** The number of times it has started. */
   incarnation: number
   paused: boolean
-  /** The Raft node leads, and has confirmed so in this term. */
+  /** True if its Raft node is the leader and has confirmed that in this term. */
   leads: boolean
   rate: number
   offsetMs: number
 }
 
-/** What runs on a member beside Raft. */
+/** The hooks of the code under test, which runs on each member next to Raft. */
 export interface Duties {
   started(member: Member): void
-  /** It became leader, or ceased to be. */
+  /** The member gained or lost leadership. */
   led(member: Member, leads: boolean): void
-  /** A majority has acknowledged its leadership, by a heartbeat that was sent at `sentMs` of its clock. */
+  /** A quorum acknowledged a heartbeat that the member sent at `sentMs` on its own clock. */
   confirmed(member: Member, sentMs: number): void
   committed(member: Member, index: number, text: string): void
   heard(member: Member, from: string, message: unknown): void
-  /** Its machine slept, and its clock with it; it has noticed. */
+  /** The member detected that its machine, and with it its clock, was suspended. */
   slept(member: Member): void
-  /** It stood still, and goes on. */
+  /** The member resumed after a stall. */
   resumed(member: Member): void
-  /** Every 20 ms or so. */
+  /** Called about every 20 ms. */
   woke(member: Member): void
 }
 
 /**
- * A real Raft group under bad weather, on clocks that disagree: messages lost and late, one- and two-way partitions,
- * processes that die or stand still. Its log is kept as the truth of what was committed.
+ * A real Raft group with drifting clocks and injected faults: lost and delayed messages, one-way and two-way
+ * partitions, crashes and stalls. Its log is the ground truth of what was committed.
  */
 export class Group {
   readonly world: World
@@ -79,7 +79,7 @@ export class Group {
     const ids = Array.from({ length: voters + learners + clients }, (_, at) => at + 1)
     const config = { ...NO_CONFIG, voters: ids.slice(0, voters), learners: ids.slice(voters, voters + learners) }
     for (const id of ids) {
-      // The extremes are what matters.
+      // Use only the extremes and the exact rate, since those are what matters.
       const rate = 1 + ((this.random.below(3) - 1) * driftPercent) / 100
       const offsetMs = this.random.float() * 1e6
       const member = { id, name: `n${id}`, host: null, incarnation: 0, paused: false, leads: false, rate, offsetMs }
@@ -119,7 +119,7 @@ export class Group {
     this.world.network.send(from.name, to, message)
   }
 
-  /** Asks this replica to append; true if it took it. Where it ends is seen in `committed`. */
+  /** Proposes an entry on this replica. Returns null if it is refused. The `committed` hook shows the outcome. */
   propose(member: Member, text: string): { index: number; term: number } | null {
     const { host } = member
     if (host === null || !host.alive) return null
@@ -133,7 +133,7 @@ export class Group {
     return place
   }
 
-  /** Who leads by what this member knows. */
+  /** Returns the leader as this member knows it. */
   leaderOf(member: Member): string | null {
     const leader = member.host?.node.status().leader ?? null
     return leader === null ? null : `n${leader}`
@@ -194,7 +194,7 @@ export class Group {
     } else this.#duties.heard(member, from, message)
   }
 
-  /** Disks are fast here: what was written is there. */
+  /** Flushes a member's Raft output. Disk writes complete immediately here. */
   #flush(member: Member): void {
     const host = member.host!
     while (host.queue.length > 0) {
@@ -218,7 +218,7 @@ export class Group {
     this.world.clock.after(this.random.float() * 20, wake)
   }
 
-  /** A read's round of heartbeats begins after it was asked for. */
+  /** Confirms leadership with a read index, whose heartbeats are sent after the request. */
   #confirm(member: Member): void {
     const context = ++this.#context
     this.#reads.set(context, this.clock(member))
@@ -252,7 +252,7 @@ export class Group {
     this.world.clock.after(this.random.float() * this.#options.lastsMs, () => this.world.network.heal())
   }
 
-  /** A process stands still, as in a long collection of garbage; or its machine sleeps, and its clock with it. */
+  /** Stalls a process, as in a long garbage collection, or suspends its machine together with its clock. */
   #pause(): void {
     const leader = [...this.members.values()].find(({ leads }) => leads)
     const member = this.random.below(2) === 0 && leader !== undefined ? leader : this.any()

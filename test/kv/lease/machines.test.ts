@@ -17,22 +17,22 @@ import {
 const EXACT: LeaseOptions = { ...MATCH_LEASE, driftPercent: 0 }
 const NODE: LeaseOptions = { ...NODE_LEASE, askMs: 2_000, closeMs: 2_000, driftPercent: 0 }
 
-describe('clocks that run up to 1 % wrong', () => {
+describe('clocks that drift by up to 1 %', () => {
   const rates = [0.99, 1, 1.01]
-  // Part of a lease passes on the leader's clock, before it is granted, the rest on the holder's.
+  // Part of a lease elapses on the leader's clock before it is granted, and the rest on the holder's.
   for (const options of [MATCH_LEASE, NODE_LEASE]) {
     test.each(rates.flatMap((leader) => rates.map((holder) => [options.leaseMs, leader, holder])))(
-      'a lease of %d ms ends before a new leader thinks so: leader x%d, holder x%d',
+      'a lease of %d ms expires before a new leader assumes so: leader x%d, holder x%d',
       (leaseMs, leaderRate, holderRate) => {
         for (const passedMs of [0, 100, leaseMs! / 2, leaseMs! * 0.7]) {
           const leader = new MatchLeader(-20_000, options)
           leader.ready()
           leader.confirmed(1_000)
           const answer = leader.ask(ask(1), 5, 1_000 + passedMs)
-          if (answer.type !== 'granted') throw new Error('it is refused')
+          if (answer.type !== 'granted') throw new Error('the lease was refused')
           const endsMs = passedMs / leaderRate! + answer.forMs / holderRate!
           expect(endsMs).toBeLessThanOrEqual(leaseMs! / 1.01 + 1e-6)
-          // The leader itself waits long enough by its own clock.
+          // The granting leader also waits long enough by its own clock.
           const waits = leader.nextMs(1_000 + passedMs)! - (1_000 + passedMs)
           expect(waits / leaderRate!).toBeGreaterThanOrEqual(answer.forMs / holderRate! - 1e-6)
         }
@@ -46,15 +46,15 @@ describe('clocks that run up to 1 % wrong', () => {
     expect(grantMaxMs(EXACT)).toBe(1_500)
   })
 
-  test('options that leave no time are refused', () => {
-    expect(() => new MatchLeader(0, { ...EXACT, askMs: 800 })).toThrow('leave no time')
-    expect(() => new MatchHolder('n1', 1, 0, { ...EXACT, driftPercent: 10 })).toThrow('no clock')
+  test('options with too short a lease are refused', () => {
+    expect(() => new MatchLeader(0, { ...EXACT, askMs: 800 })).toThrow('too short to renew twice')
+    expect(() => new MatchHolder('n1', 1, 0, { ...EXACT, driftPercent: 10 })).toThrow('is implausible')
     expect(() => new NodeHolder('n1', 1, { ...NODE, askMs: 0 }).enter('r', 1)).toThrow('askMs')
   })
 })
 
-describe('the leader of routes', () => {
-  test('a new leader answers nothing for 1.5 s, and grants nothing until it knows what is committed', () => {
+describe('the match lease leader', () => {
+  test('a new leader acknowledges nothing for 1.5 s, and grants nothing until it knows the commit index', () => {
     const leader = new MatchLeader(1_000, EXACT)
     expect(leader.releasable(2_499)).toBe(-1)
     expect(leader.nextMs(1_200)).toBe(2_500)
@@ -68,11 +68,11 @@ describe('the leader of routes', () => {
     expect(leader.ask(ask(2), 5, 1_100)).toMatchObject({ type: 'granted', index: 5, forMs: 1_500 })
   })
 
-  test('where nobody else can hold a lease, nothing is waited for', () => {
+  test('does not wait if no earlier lease can exist', () => {
     expect(new MatchLeader(Number.NEGATIVE_INFINITY, EXACT).releasable(0)).toBe(Number.POSITIVE_INFINITY)
   })
 
-  test('an answer waits for each holder: until it has applied, or its lease is over', () => {
+  test('an acknowledgement waits until each holder has applied the mutation or its lease has expired', () => {
     const leader = readyLeader()
     leader.ask(ask(1, 'a', 5), 5, 10_000)
     leader.ask(ask(1, 'b', 5), 5, 10_200)
@@ -82,11 +82,11 @@ describe('the leader of routes', () => {
     leader.applied({ holder: 'b', incarnation: 1, applied: 7 })
     expect(leader.releasable(10_300)).toBe(7)
     expect(leader.nextMs(10_300)).toBe(11_500)
-    // b's ends with the heartbeat, as a's does.
+    // Like a's lease, b's is limited by the last heartbeat.
     expect(leader.releasable(11_500)).toBe(Number.POSITIVE_INFINITY)
   })
 
-  test('a holder that falls behind and goes on asking holds nobody up for long', () => {
+  test('a lagging holder that keeps renewing does not delay acknowledgements for long', () => {
     const leader = readyLeader()
     leader.ask(ask(1, 'a', 5), 5, 10_000)
     for (let i = 1; i <= 10; i++) {
@@ -96,7 +96,7 @@ describe('the leader of routes', () => {
     expect(leader.releasable(13_000)).toBe(11)
   })
 
-  test('no lease runs longer than 1.5 s after the last heartbeat that a majority acknowledged', () => {
+  test('no lease extends more than 1.5 s past the last heartbeat that a quorum acknowledged', () => {
     const leader = readyLeader()
     expect(leader.ask(ask(1), 5, 10_400)).toMatchObject({ type: 'granted', forMs: 1_100 })
     expect(leader.ask(ask(2), 5, 11_300)).toMatchObject({ type: 'refused', reason: 'not-ready' })
@@ -106,7 +106,7 @@ describe('the leader of routes', () => {
     expect(leader.ask(ask(4), 5, 11_300)).toMatchObject({ forMs: 1_500 })
     leader.doubt(11_301)
     expect(leader.ask(ask(5), 5, 11_301)).toMatchObject({ type: 'refused' })
-    // Sent before the sleep, acknowledged after it.
+    // This heartbeat was sent before the suspend and acknowledged after it.
     leader.confirmed(11_301)
     expect(leader.ask(ask(5), 5, 11_302)).toMatchObject({ type: 'refused' })
     leader.confirmed(11_302)
@@ -117,28 +117,28 @@ describe('the leader of routes', () => {
     }).toThrow('after it was sent')
   })
 
-  test('holders, and what is remembered of one, are bounded', () => {
+  test('the number of holders and of grants per holder is bounded', () => {
     const leader = readyLeader({ ...EXACT, holdersMax: 2 })
     expect(leader.ask(ask(1, 'a'), 5, 10_000).type).toBe('granted')
     expect(leader.ask(ask(1, 'b'), 5, 10_000).type).toBe('granted')
     expect(leader.ask(ask(1, 'c'), 5, 10_000).type).toBe('refused')
     expect(leader.ask(ask(2, 'a'), 5, 10_000).type).toBe('granted')
-    // A flood of asks with ever new indices: the oldest still counts.
+    // After a flood of requests with rising indexes, the oldest lease still counts.
     const flooded = readyLeader()
     for (let i = 0; i < 1_000; i++) flooded.ask(ask(i + 1, 'a'), 5 + i, 10_001)
     expect(flooded.releasable(10_002)).toBe(5)
     expect(flooded.releasable(11_500)).toBe(Number.POSITIVE_INFINITY)
   })
 
-  test('a report of nobody is no holder', () => {
+  test('ignores an applied report from a node without a lease', () => {
     const leader = readyLeader()
     leader.applied({ holder: 'x', incarnation: 1, applied: 1 })
     expect(leader.releasable(10_000)).toBe(Number.POSITIVE_INFINITY)
   })
 })
 
-describe('a match replica', () => {
-  test('asks every 300 ms, and holds from the moment of asking', () => {
+describe('a match lease holder', () => {
+  test('renews every 300 ms, and counts a lease from when it sent the request', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(1_000)!
     expect(first).toEqual({ holder: 'a', incarnation: 1, ask: 1, applied: 5, version: 0 })
@@ -151,7 +151,7 @@ describe('a match replica', () => {
     expect(holder.holds(2_500)).toBe(false)
   })
 
-  test('a new leader is asked at once', () => {
+  test('requests a lease from a new leader immediately', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.tick(1_000)
     holder.soon()
@@ -164,7 +164,7 @@ describe('a match replica', () => {
     expect(node.tick(1_001).asks).toHaveLength(1)
   })
 
-  test('a lease counts once the granted index is applied', () => {
+  test('a lease becomes valid once its index is applied', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.answered(granted(holder.tick(0)!, 7, 1_500), 10)
     expect(holder.holds(20)).toBe(false)
@@ -172,13 +172,13 @@ describe('a match replica', () => {
     expect(holder.holds(30)).toBe(false)
     holder.applied(7, 40)
     expect(holder.holds(40)).toBe(true)
-    // Too late is too late, and nobody needs to hear of it.
+    // A lease that expires before its index is applied is never valid, and needs no report.
     holder.answered(granted(holder.tick(400)!, 9, 1_500), 410)
     expect(holder.applied(9, 1_900)).toBeNull()
     expect(holder.holds(1_900)).toBe(false)
   })
 
-  test('a refusal takes nothing away; a lease that was held runs to its end', () => {
+  test('a refusal does not end the current lease', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     holder.answered(granted(holder.tick(0)!, 5, 1_500), 10)
     const { ask: number } = holder.tick(300)!
@@ -187,7 +187,7 @@ describe('a match replica', () => {
     expect(holder.holds(1_499)).toBe(true)
   })
 
-  test('answers to others, to earlier lives, to old asks and repeated ones are nothing', () => {
+  test('ignores responses for other holders, earlier incarnations and expired requests, and duplicates', () => {
     const holder = new MatchHolder('a', 2, 5, EXACT)
     const first = holder.tick(0)!
     holder.answered(granted({ ...first, incarnation: 1 }, 5, 1_500), 1)
@@ -203,7 +203,7 @@ describe('a match replica', () => {
     expect(holder.untilMs).toBe(100)
   })
 
-  test('a shorter lease does not end a longer one', () => {
+  test('a shorter lease does not cut a longer one short', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(0)!
     const second = holder.tick(300)!
@@ -212,7 +212,7 @@ describe('a match replica', () => {
     expect(holder.untilMs).toBe(1_800)
   })
 
-  test('when the clock is in doubt, all is given up and asked for anew', () => {
+  test('drops its leases and requests a new one after a clock stall', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(0)!
     const second = holder.tick(300)!
@@ -226,8 +226,8 @@ describe('a match replica', () => {
   })
 })
 
-describe('the leader of sessions', () => {
-  test('fences a node when its lease is over, and stays with it', () => {
+describe('the node lease leader', () => {
+  test('fences a node when its lease expires, and does not reverse that', () => {
     const leader = readyNodes()
     const first = leader.ask(ask(1, 'n1'), 100_000)
     expect(first).toMatchObject({ type: 'granted', forMs: 10_000 })
@@ -250,7 +250,7 @@ describe('the leader of sessions', () => {
     expect(leader.ask(ask(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
   })
 
-  test('a new incarnation of a host fences the old one at once', () => {
+  test('a new incarnation of a node fences the old one immediately', () => {
     const leader = readyNodes()
     leader.ask(ask(1, 'n1'), 100_000)
     leader.attached('n1', 1)
@@ -260,12 +260,12 @@ describe('the leader of sessions', () => {
     leader.fenced('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])
     expect(leader.mayAttach('n1', 2, 100_300)).toBe(true)
-    // An attach of the old one was under way: its entry says nothing any more.
+    // An attach of the old incarnation was in flight, and its entry has no effect now.
     leader.attached('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])
   })
 
-  test('an attach of the old incarnation that is applied after the new one was met is fenced too', () => {
+  test('an attach of the old incarnation that is applied after the new one appeared is fenced too', () => {
     const leader = readyNodes()
     leader.ask(ask(1, 'n1', 0, 2), 100_000)
     leader.attached('n1', 1)
@@ -275,7 +275,7 @@ describe('the leader of sessions', () => {
     expect(leader.toFence(100_000)).toEqual([])
   })
 
-  test('a new leader waits 10 s for those that its state names', () => {
+  test('a new leader waits 10 s before it fences the nodes in its state', () => {
     const leader = new NodeLeader(50_000, NODE)
     expect(leader.toFence(70_000)).toEqual([])
     leader.ready(
@@ -300,7 +300,7 @@ describe('the leader of sessions', () => {
     expect(leader.ask(ask(2, 'n1'), 110_000)).toMatchObject({ type: 'granted' })
   })
 
-  test('a leader that stood still begins to count again', () => {
+  test('a leader that stalled restarts its timeouts', () => {
     const leader = readyNodes()
     leader.ask(ask(1, 'n1'), 100_000)
     leader.attached('n1', 1)
@@ -310,7 +310,7 @@ describe('the leader of sessions', () => {
     expect(leader.toFence(130_000)).toHaveLength(1)
   })
 
-  test('leases of an old boundary are not given; sessions of a merged neighbour are waited for', () => {
+  test('refuses requests with old boundaries, and waits out the leases of a merged neighbour', () => {
     const leader = readyNodes()
     leader.bounded(2)
     expect(leader.ask(ask(1, 'n1'), 100_000)).toMatchObject({ type: 'refused', reason: 'version' })
@@ -322,8 +322,8 @@ describe('the leader of sessions', () => {
   })
 })
 
-describe('a front-end node', () => {
-  test('stops in time, and closes what rests on the lease', () => {
+describe('a node lease holder', () => {
+  test('stops before its lease expires, and closes the connections that depend on it', () => {
     const node = new NodeHolder('n1', 1, NODE)
     expect(node.nextMs()).toBeNull()
     node.enter('r1', 1)
@@ -338,13 +338,13 @@ describe('a front-end node', () => {
     expect(node.holds('r1', 8_000)).toBe(false)
     expect(node.tick(8_000).close).toEqual(['r1'])
     expect(node.tick(8_001).close).toEqual([])
-    // It may begin again: what it closed it has closed.
+    // A new lease makes the range usable again, but the closed connections stay closed.
     const next = node.tick(10_000).asks[0]!.ask
     node.answered('r1', granted(next, 0, 10_000), 10_100)
     expect(node.holds('r1', 10_100)).toBe(true)
   })
 
-  test('an answer that comes too late to act by is nothing to act by', () => {
+  test('a grant that arrives too late to use is ignored', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     const first = node.tick(0).asks[0]!.ask
@@ -353,7 +353,7 @@ describe('a front-end node', () => {
     expect(node.tick(8_500).close).toEqual([])
   })
 
-  test('fenced by one range, it closes all, and registers everything under a new incarnation', () => {
+  test('when one range fences it, closes everything and registers again under a new incarnation', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.enter('r2', 1)
@@ -377,12 +377,12 @@ describe('a front-end node', () => {
     node.registered(2)
     expect(node.mayAcknowledge).toBe(true)
     expect(() => node.reincarnate(3)).toThrow('Only a fenced node')
-    // What an earlier life was told is nothing.
+    // A fence of an earlier incarnation is ignored.
     expect(node.fence(1)).toEqual([])
     expect(node.state).toBe('serving')
   })
 
-  test('refused for another reason, it goes on to the end of what it has', () => {
+  test('keeps its current lease after any other refusal', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.answered('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
@@ -394,7 +394,7 @@ describe('a front-end node', () => {
     expect(node.tick(4_000).asks[0]!.ask.version).toBe(2)
   })
 
-  test('a split hands on what was leased; who left and whose clock is in doubt hold nothing', () => {
+  test('a split inherits the lease, and leaving a range or a clock stall drops it', () => {
     const node = new NodeHolder('n1', 1, NODE)
     node.enter('r1', 1)
     node.answered('r1', granted(node.tick(0).asks[0]!.ask, 0, 10_000), 10)
@@ -412,7 +412,7 @@ describe('a front-end node', () => {
   })
 })
 
-describe('leases that tile the keys of a tenant', () => {
+describe('lease coverage of the keys of a tenant', () => {
   const key = (text: string) => Buffer.from(text)
   const span = (start: string, end: string, held = true) => ({
     start: start === '' ? undefined : key(start),
@@ -420,8 +420,8 @@ describe('leases that tile the keys of a tenant', () => {
     held,
   })
   const cases: [string, ReturnType<typeof span>[], boolean][] = [
-    ['one that holds all', [span('', '')], true],
-    ['one that holds just that', [span('c', 'g')], true],
+    ['one unbounded range', [span('', '')], true],
+    ['one exactly matching range', [span('c', 'g')], true],
     ['three, in any order', [span('f', 'z'), span('a', 'd'), span('d', 'f')], true],
     ['a gap', [span('a', 'd'), span('e', 'z')], false],
     ['one without a lease', [span('a', 'd'), span('d', 'f', false), span('f', '')], false],

@@ -3,7 +3,7 @@ import { MatchReplica } from '../../../src/kv/lease/index.ts'
 
 const make = (name: string, heldMax = 100) => new MatchReplica<string>({ name, incarnation: 1, applied: 0, heldMax })
 
-/** A leader that a majority follows, and its range's first entry applied. */
+/** Creates a leader that has a quorum and has applied its first entry. */
 function leaderOf(name: string, electedMs: number, heldMax?: number) {
   const leader = make(name, heldMax)
   leader.led(electedMs)
@@ -12,7 +12,7 @@ function leaderOf(name: string, electedMs: number, heldMax?: number) {
   return leader
 }
 
-/** Passes messages until nobody has any; gives what was released. */
+/** Delivers messages until there are none left, and returns the released acknowledgements. */
 function pass(replicas: Record<string, MatchReplica<string>>, nowMs: number) {
   const released: string[] = []
   for (let busy = true; busy; ) {
@@ -29,7 +29,7 @@ function pass(replicas: Record<string, MatchReplica<string>>, nowMs: number) {
   return released
 }
 
-test('the only replica answers at once, and matches at once', () => {
+test('a single replica acknowledges and matches immediately', () => {
   const only = make('a')
   only.led(Number.NEGATIVE_INFINITY)
   only.confirmed(0)
@@ -43,7 +43,7 @@ test('the only replica answers at once, and matches at once', () => {
   expect(only.ready()).toEqual({ messages: [], released: ['one'], givenUp: [] })
 })
 
-test('an answer waits until every holder has applied the mutation', () => {
+test('an acknowledgement waits until every holder has applied the mutation', () => {
   const [a, b, c] = [leaderOf('a', -2_000), make('b'), make('c')]
   const all = { a, b, c }
   a.confirmed(0)
@@ -65,7 +65,7 @@ test('an answer waits until every holder has applied the mutation', () => {
   expect(a.leasesOut(13)).toBe(true)
 })
 
-test('or until the leases of those that are not heard have run out', () => {
+test('an acknowledgement waits for an unresponsive holder until its lease expires', () => {
   const [a, b] = [leaderOf('a', -2_000), make('b')]
   a.confirmed(0)
   b.follows('a')
@@ -84,7 +84,7 @@ test('or until the leases of those that are not heard have run out', () => {
   expect([a.ready().released, b.holds(1_600)]).toEqual([['one'], false])
 })
 
-test('a new leader answers nothing before the leases of the one before have run out', () => {
+test('a new leader acknowledges nothing until the leases of the previous one have expired', () => {
   const a = leaderOf('a', 1_000)
   a.committed(1)
   a.applied(1, 1_000)
@@ -95,7 +95,7 @@ test('a new leader answers nothing before the leases of the one before have run 
   expect(a.ready().released).toEqual(['one'])
 })
 
-test('who leads no more, or holds too many, gives them up', () => {
+test('abandons withheld acknowledgements after losing leadership, or when there are too many', () => {
   const a = leaderOf('a', 0, 2)
   for (const [index, word] of ['one', 'two', 'three'].entries()) a.hold(index + 1, word, 0)
   expect(a.ready().givenUp).toEqual(['three'])
@@ -110,7 +110,7 @@ test('who leads no more, or holds too many, gives them up', () => {
   expect(again.ready().givenUp).toEqual(['seven'])
 })
 
-test('another leader is asked at once; who slept asks anew', () => {
+test('requests a lease immediately from a new leader, and after a suspend', () => {
   const b = make('b')
   b.tick(0)
   expect(b.ready().messages).toEqual([])

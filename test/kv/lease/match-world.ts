@@ -1,7 +1,7 @@
 import { type MatchMessage, MatchReplica } from '../../../src/kv/lease/index.ts'
 import { type Duties, Group, type GroupOptions, type Member } from './group.ts'
 
-/** Mistakes that the simulation must find. */
+/** Planted bugs that the simulation must detect. */
 export type MatchMistake =
   | 'index-ignored'
   | 'leader-waits-not'
@@ -12,27 +12,30 @@ export type MatchMistake =
 interface Process {
   replica: MatchReplica<number>
   leads: boolean
-  /** What the table shows; behind what is committed. */
+  /** The index that the route table has applied. It lags behind the commit index. */
   table: number
   committed: number
-  /** Mutations that this leader appended, and that are not committed. */
+  /** Mutations that this leader has appended but not yet committed. */
   waiting: number[]
 }
 
-/** Subscribers, publishers and match replicas: no publish is matched by a table without a route whose SUBACK is out. */
+/**
+ * Simulates subscribers, publishers and replicas, and checks that no publish is matched against a table that lacks an
+ * acknowledged route.
+ */
 export class MatchWorld implements Duties {
   readonly group: Group
-  /** Highest index whose SUBACK is out. */
+  /** The highest index whose SUBACK has been sent. */
   answered = 0
   subacks = 0
   matched = 0
   refused = 0
-  /** From appending to SUBACK, ms. */
+  /** The latencies from append to SUBACK, in ms. */
   waits: number[] = []
   readonly #processes = new Map<Member, Process>()
   readonly #appendedMs = new Map<number, number>()
   readonly #mistake: MatchMistake | null
-  /** Members whose tables are far behind. */
+  /** Members whose tables lag far behind. */
   readonly #slow = new Set<Member>()
   #calm = false
 
@@ -58,7 +61,7 @@ export class MatchWorld implements Duties {
     limp()
   }
 
-  /** All tables keep up from now on. */
+  /** Stops injecting lag into the tables. */
   calm(): void {
     this.group.calm()
     this.#slow.clear()
@@ -93,7 +96,8 @@ export class MatchWorld implements Duties {
     process.committed = index
     process.replica.committed(this.#mistake === 'index-ignored' ? 0 : index)
     const nowMs = this.group.clock(member)
-    // What waits was appended in this leader's term, so what is committed there is it.
+    // The waiting mutations were appended in this leader's term, so the entries committed at those indexes are the
+    // same.
     while (process.waiting.length > 0 && process.waiting[0]! <= index) {
       const next = process.waiting.shift()!
       if (this.#mistake === 'holders-forgotten') this.#answer(next)
@@ -114,7 +118,7 @@ export class MatchWorld implements Duties {
     if (this.#mistake !== 'sleep-unnoticed') this.#processes.get(member)!.replica.doubt(this.group.clock(member))
   }
 
-  /** What it does first is what it was about to do. */
+  /** A resumed process first completes the action that the stall interrupted. */
   resumed(member: Member): void {
     this.#publish(member)
   }
@@ -132,7 +136,7 @@ export class MatchWorld implements Duties {
     this.#perform(member, process)
   }
 
-  /** How many could match at this moment. */
+  /** Returns the number of replicas that could match now. */
   able(): number {
     return [...this.#processes].filter(([member, { replica }]) => replica.holds(this.group.clock(member))).length
   }

@@ -16,7 +16,7 @@ const ROUGH: Omit<GroupOptions, 'seed'> = {
   lastsMs: 6_000,
 }
 
-describe('no node matches by a table without a route whose SUBACK is out', () => {
+describe('no node matches against a table that lacks an acknowledged route', () => {
   for (const seed of seeds(25)) {
     test(`seed=${seed}`, { timeout: 30_000 }, () => {
       const world = new MatchWorld({ ...ROUGH, seed })
@@ -34,7 +34,7 @@ describe('no node matches by a table without a route whose SUBACK is out', () =>
   }
 })
 
-describe('mistakes are found', () => {
+describe('planted bugs are detected', () => {
   const mistakes: MatchMistake[] = [
     'index-ignored',
     'leader-waits-not',

@@ -8,7 +8,7 @@ import {
 } from '../../../src/kv/lease/index.ts'
 import { type Duties, Group, type GroupOptions, type Member } from './group.ts'
 
-/** Mistakes that the simulation must find. */
+/** Planted bugs that the simulation must detect. */
 export type NodeMistake = 'fences-early' | 'leader-waits-not' | 'acts-unasked' | 'sleep-unnoticed'
 
 const RANGE = 'r1'
@@ -20,7 +20,7 @@ interface Attached {
   connection: string
 }
 
-/** What the range's log says up to some index. */
+/** The range's session state up to some log index. */
 class Sessions {
   readonly attached = new Map<string, Attached>()
   readonly fenced = new Map<string, number>()
@@ -57,7 +57,7 @@ interface Replica {
 
 interface Node {
   holder: NodeHolder
-  /** Connections by session: wished, and attached. */
+  /** Connections by session: those being attached, and those already attached. */
   pending: Map<string, string>
   open: Map<string, string>
 }
@@ -71,8 +71,8 @@ type Message =
   | { closed: string; connection: string }
 
 /**
- * Front-end nodes that attach sessions, take them from each other, act on them, die, stand still and are cut off. Whoever
- * acts on a session is the one that the log names, at that very moment.
+ * Simulates nodes that attach, take over and serve sessions while they crash, stall and get partitioned. It checks that
+ * a node serves a session only while the log names it as the owner.
  */
 export class NodeWorld implements Duties {
   readonly group: Group
@@ -80,18 +80,18 @@ export class NodeWorld implements Duties {
   fences = 0
   closes = 0
   fencedAlive = 0
-  /** As committed, wherever that is known. */
+  /** The committed state, which is the ground truth. */
   readonly #truth = new Sessions()
   #known = 0
   readonly #replicas = new Map<Member, Replica>()
   readonly #nodes = new Map<Member, Node>()
-  /** Kept on each node's disk. */
+  /** The incarnation counters, which each node keeps on its disk. */
   readonly #incarnations = new Map<Member, number>()
   readonly #mistake: NodeMistake | null
   readonly #lease: LeaseOptions
   #connection = 0
 
-  /** @param closeMs of the holders: what is promised does not rest on it */
+  /** @param closeMs the holders' `closeMs`, on which safety must not depend */
   constructor(options: GroupOptions, closeMs: number, mistake: NodeMistake | null = null) {
     this.#mistake = mistake
     this.#lease = { ...NODE_LEASE, closeMs }
@@ -177,7 +177,7 @@ export class NodeWorld implements Duties {
     this.#replicas.get(member)?.leader?.doubt(this.group.clock(member))
   }
 
-  /** What it does first is what it was about to do. */
+  /** A resumed process first completes the action that the stall interrupted. */
   resumed(member: Member): void {
     this.#act(member)
   }
@@ -201,12 +201,12 @@ export class NodeWorld implements Duties {
     }
   }
 
-  /** Nodes that could act now. */
+  /** Returns the number of nodes that could serve sessions now. */
   able(): number {
     return [...this.#nodes].filter(([member, { holder }]) => holder.holds(RANGE, this.group.clock(member))).length
   }
 
-  /** What the range's leader does with what it hears. */
+  /** Handles a message on the range's leader. */
   #serve(member: Member, { leader, sessions }: Replica, from: string, message: Message): void {
     if (leader === null || !this.#ready.has(member)) return
     const nowMs = this.group.clock(member)
@@ -252,7 +252,7 @@ export class NodeWorld implements Duties {
     open.clear()
   }
 
-  /** Some range holds this process for gone, although it lives. */
+  /** Recovers a live process that a range has fenced. */
   #comeBack(member: Member, node: Node): void {
     this.fencedAlive++
     this.#close(node)

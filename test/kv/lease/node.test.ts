@@ -17,7 +17,7 @@ const ROUGH: Omit<GroupOptions, 'seed'> = {
 }
 const totals = { fences: 0, closes: 0, fencedAlive: 0 }
 
-describe('whoever acts on a session is the one that the log names', () => {
+describe('only the node that the log names as its owner serves a session', () => {
   for (const seed of seeds(15)) {
     test(`seed=${seed}`, { timeout: 30_000 }, () => {
       const world = new NodeWorld({ ...ROUGH, seed }, seed % 2 === 0 ? 0 : 2_000)
@@ -34,7 +34,7 @@ describe('whoever acts on a session is the one that the log names', () => {
     })
   }
 
-  test('nodes were fenced, closed in time, and came back', () => {
+  test('the simulation covers fencing, timely closing and recovery', () => {
     if (process.env.SEED !== undefined) return
     expect(totals.fences).toBeGreaterThan(20)
     expect(totals.closes).toBeGreaterThan(20)
@@ -42,7 +42,7 @@ describe('whoever acts on a session is the one that the log names', () => {
   })
 })
 
-describe('mistakes are found', () => {
+describe('planted bugs are detected', () => {
   const mistakes: NodeMistake[] = ['fences-early', 'leader-waits-not', 'acts-unasked', 'sleep-unnoticed']
   test.each(mistakes)('%s', { timeout: 60_000 }, (mistake) => {
     const found = seeds(60).some((seed) => {

@@ -19,7 +19,7 @@ export const START_MS = 1_000_000_000_000
 
 export const host = (name: string) => name as HostId
 
-/** The `meta` range without a store: each call is an entry, written to bytes, read back and landed at once. */
+/** The meta range without a store. Each call is one entry, which is encoded, decoded and applied immediately. */
 export class LocalMeta {
   readonly engine = new MemoryEngine()
   readonly observer = new MetaObserver()
@@ -38,7 +38,7 @@ export class LocalMeta {
     return this.#range.reader
   }
 
-  /** One entry with all of them. */
+  /** Applies the commands as one entry. */
   run(...commands: MetaCommand[]): MetaResponse[] {
     for (const command of commands) checkCommand(command)
     const runs = [{ stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }]

@@ -37,12 +37,12 @@ const EVERY: MetaCommand[] = [
 ]
 
 describe('entries', () => {
-  test('every command is read as it was written', () => {
+  test('every command survives encoding and decoding', () => {
     expect(metaCoprocessor.decode(metaCoprocessor.encode(EVERY))).toEqual(EVERY)
     expect(metaCoprocessor.decode(metaCoprocessor.encode([]))).toEqual([])
   })
 
-  test('an entry of today is read for ever', () => {
+  test('the current entry format stays readable', () => {
     const entry = '0102' + '00' + '0163' + '0166' + '026e31' + '0104' + '64697374' + '05' + '026e31' + '03'
     const commands = metaCoprocessor.decode(Buffer.from(entry, 'hex'))
     expect(commands).toEqual([
@@ -52,7 +52,7 @@ describe('entries', () => {
     expect(Buffer.from(metaCoprocessor.encode(commands)).toString('hex')).toBe(entry)
   })
 
-  test('damaged bytes are an error with a code, wherever they are cut or changed', () => {
+  test('truncated or corrupted bytes always cause a coded error', () => {
     const entry = metaCoprocessor.encode(EVERY)
     const random = seededRandom(1)
     const damaged = [
@@ -73,7 +73,7 @@ describe('entries', () => {
     }
   })
 
-  test('only what takes space is refused while there is none', () => {
+  test('only commands that need space are refused on a full disk', () => {
     expect(EVERY.map((command) => metaCoprocessor.grows!(command))).toEqual(EVERY.map(({ type }) => type === 'set'))
     expect(metaCoprocessor.grows!(set(put('x', null)))).toBe(false)
   })
@@ -88,9 +88,9 @@ describe('commands that must not be proposed', () => {
     ['a long name', register(long, 1)],
     ['a long feature', register('n1', 1, long)],
     ['a bad service', { type: 'created', service: '', store: host('n1') }],
-    ['a bad expectation', { type: 'assign', service: 'dist', store: host('n1'), expected: host('') }],
+    ['an invalid expected store', { type: 'assign', service: 'dist', store: host('n1'), expected: host('') }],
     ['a bad cluster', { type: 'found', id: '', name: 'x', founder: host('n1'), services: [] }],
-    ['a broken incarnation', register('n1', 1.5)],
+    ['a fractional incarnation', register('n1', 1.5)],
     ['a negative incarnation', { type: 'fence', host: host('n1'), incarnation: -1 }],
     ['too many features', register('n1', 1, ...many(META_LIMITS.featuresMax + 1))],
     ['no change', set()],
@@ -101,17 +101,17 @@ describe('commands that must not be proposed', () => {
     ['a bad section', set(put('x', 'y', 0, ''))],
   ]
   test.each(cases)('%s', (_, command) => {
-    expect(() => checkCommand(command)).toThrow(/Cannot change the cluster's records/)
+    expect(() => checkCommand(command)).toThrow(/Cannot change the cluster metadata/)
   })
 
-  test('others may', () => {
+  test('valid commands are accepted', () => {
     for (const command of EVERY) if (command.type !== 'set') expect(() => checkCommand(command)).not.toThrow()
     expect(() => checkCommand(set(put('x', 'y'.repeat(META_LIMITS.valueBytesMax), 3)))).not.toThrow()
   })
 })
 
 describe('founding', () => {
-  test('happens once; nothing is accepted before', () => {
+  test('happens once, and no command is accepted before it', () => {
     const meta = new LocalMeta()
     expect(meta.one(set(put('x', 'y')))).toMatchObject({ type: 'refused', reason: 'not-founded', revision: 0 })
     meta.found('n1')
@@ -120,11 +120,11 @@ describe('founding', () => {
     expect(meta.one(again)).toEqual({ type: 'done', revision: 2 })
     const other = meta.one({ ...again, id: 'c2' })
     expect(other).toMatchObject({ type: 'refused', reason: 'founded' })
-    expect(other).toHaveProperty('detail', 'this is cluster "flock" with id "c1", founded before')
+    expect(other).toHaveProperty('detail', 'the cluster was already founded as "flock" with id "c1"')
     expect(meta.one({ ...again, founder: host('n2') })).toMatchObject({ reason: 'founded' })
   })
 
-  test('one store creates the first range of a service, and no other ever', () => {
+  test('only one store ever creates the first range of a service', () => {
     const meta = new LocalMeta().found('n1', 'n2')
     const assign = (store: string, expected: string | null, service = 'dist') =>
       meta.one({ type: 'assign', service, store: host(store), expected: expected === null ? null : host(expected) })
@@ -139,7 +139,7 @@ describe('founding', () => {
     expect(created('n2').type).toBe('done')
     expect(created('n2').type).toBe('done')
     expect(assign('n1', 'n2')).toMatchObject({ reason: 'created' })
-    // A service that came with a later version.
+    // A service that was added in a later release.
     expect(assign('n1', null, 'retain').type).toBe('done')
     meta.one({ type: 'gone', host: host('n2') })
     expect(assign('n2', 'n1', 'retain')).toMatchObject({ reason: 'gone' })
@@ -147,7 +147,7 @@ describe('founding', () => {
 })
 
 describe('settings', () => {
-  test('are compared and set, all of a command or none', () => {
+  test('are changed by compare-and-set, atomically per command', () => {
     const meta = new LocalMeta().found('n1')
     expect(meta.one(set(put('x', '1', 0), put('y', '1')))).toEqual({ type: 'done', revision: 3 })
     expect(meta.one(set(put('x', '2', 0)))).toMatchObject({
@@ -167,12 +167,12 @@ describe('settings', () => {
       revision: 5,
     })
     expect(meta.query({ type: 'setting', section: 'tenant/a', name: 'y' })).toMatchObject({ setting: { version: 4 } })
-    // What removes nothing changes nothing.
+    // Removing a setting that does not exist leaves the revision unchanged.
     expect(meta.one(set(put('x', null)))).toEqual({ type: 'done', revision: 5 })
     meta.one(set(put('x', '1', null, 'once')))
     meta.one(set(put('x', null, null, 'once')))
     expect([...meta.observer.state.settings.keys()]).toEqual(['tenant/a'])
-    // Sections do not run into each other.
+    // Section and name cannot be confused with each other.
     meta.one(set(put('b/x', '1', 0, 'a'), put('x', '2', 0, 'a/b')))
     expect(meta.observer.state.setting('a', 'b/x')!.value).toEqual(bytes('1'))
     expect(meta.observer.state.setting('a/b', 'x')!.value).toEqual(bytes('2'))
@@ -187,7 +187,7 @@ describe('settings', () => {
     expect(meta.observer.state.setting('tenant/a', 'x')!.value).toEqual(bytes('3'))
   })
 
-  test('take no more room than there is; what shrinks is always let in', () => {
+  test('are limited in size, but a change that shrinks them is always accepted', () => {
     const meta = new LocalMeta().found('n1')
     const large = 'v'.repeat(META_LIMITS.valueBytesMax)
     const count = Math.floor(META_LIMITS.settingsBytesMax / META_LIMITS.valueBytesMax) - 1
@@ -207,7 +207,7 @@ describe('settings', () => {
 })
 
 describe('members', () => {
-  test('a new incarnation fences the one before it at once', () => {
+  test('a new incarnation immediately fences the previous one', () => {
     const meta = new LocalMeta().found('n1')
     const { state } = meta.observer
     expect(state.isFenced('n1', 1)).toBe(false)
@@ -217,7 +217,7 @@ describe('members', () => {
     expect(meta.one(register('n1', 5))).toMatchObject({ type: 'done', revision: 3 })
   })
 
-  test('a fenced incarnation never comes back, its host does', () => {
+  test('a fenced incarnation cannot register again, but a later one can', () => {
     const meta = new LocalMeta().found('n1')
     const { state } = meta.observer
     const fence = (name: string, incarnation: number) => meta.one({ type: 'fence', host: host(name), incarnation })
@@ -229,19 +229,19 @@ describe('members', () => {
     expect(meta.one(register('n1', 1))).toMatchObject({ reason: 'fenced' })
     expect(meta.one(register('n1', 2)).type).toBe('done')
     expect(state.isFenced('n1', 2)).toBe(false)
-    // A fence that comes late is one of the past.
+    // A late fence of an old incarnation has no effect.
     expect(fence('n1', 1).type).toBe('done')
     expect(state.isFenced('n1', 2)).toBe(false)
   })
 
-  test('who is decommissioned never comes back', () => {
+  test('a decommissioned node can never register again', () => {
     const meta = new LocalMeta().found('n1', 'n2')
     const { state } = meta.observer
     const leave = (name: string, leaving: boolean) => meta.one({ type: 'leave', host: host(name), leaving })
     expect(leave('n3', true)).toMatchObject({ reason: 'unknown' })
     leave('n2', true)
     expect(state.members.get('n2')!.leaving).toBe(true)
-    // A restart does not change the mind.
+    // A restart does not cancel the decommissioning.
     meta.one(register('n2', 2))
     expect(state.members.get('n2')!.leaving).toBe(true)
     leave('n2', false)
@@ -256,7 +256,7 @@ describe('members', () => {
     expect(meta.one({ type: 'gone', host: host('n2') })).toEqual({ type: 'done', revision })
   })
 
-  test('there are no more than the limit', () => {
+  test('the number of members is limited', () => {
     const meta = new LocalMeta().found('n1')
     meta.run(...Array.from({ length: META_LIMITS.membersMax - 1 }, (_, i) => register(`m${i}`, 1)))
     expect(meta.one(register('more', 1))).toMatchObject({ reason: 'full' })
@@ -267,7 +267,7 @@ describe('members', () => {
 describe('gates', () => {
   const gates = (meta: LocalMeta) => [...meta.observer.state.gates].sort()
 
-  test('open when all members can do it, and whoever cannot is let in no more', () => {
+  test('are enabled when all members support them, and then nodes without support cannot join', () => {
     const meta = new LocalMeta().found()
     meta.one(register('n1', 1, 'a'))
     meta.one(register('n2', 1, 'a'))
@@ -279,13 +279,13 @@ describe('gates', () => {
     expect(gates(meta)).toEqual(['a', 'b'])
     const refused = meta.one(register('n3', 1, 'a'))
     expect(refused).toMatchObject({ reason: 'lacks-gate' })
-    expect(refused).toHaveProperty('detail', 'host "n3" cannot do what this cluster relies on: b; upgrade it')
-    // Nor may a member go back.
+    expect(refused).toHaveProperty('detail', 'node "n3" lacks features that the cluster has enabled: b; upgrade it')
+    // A member cannot downgrade either.
     expect(meta.one(register('n1', 3, 'a'))).toMatchObject({ reason: 'lacks-gate' })
     expect(meta.observer.state.members.get('n1')!.incarnation).toBe(2)
   })
 
-  test('do not open while they are held', () => {
+  test('are not enabled while the hold is set', () => {
     const meta = new LocalMeta().found()
     meta.one(set(put('hold', '', null, 'gate')))
     meta.one(register('n1', 1, 'a'))
@@ -294,7 +294,7 @@ describe('gates', () => {
     expect(gates(meta)).toEqual(['a'])
   })
 
-  test('open when the last that could not is gone', () => {
+  test('are enabled when the last member without support is removed', () => {
     const meta = new LocalMeta().found()
     meta.run(register('n1', 1), register('n2', 1, 'a'))
     expect(gates(meta)).toEqual([])
@@ -302,14 +302,14 @@ describe('gates', () => {
     expect(gates(meta)).toEqual(['a'])
   })
 
-  test('open within the entry that makes it so', () => {
+  test('are enabled in the same entry that makes it possible', () => {
     const meta = new LocalMeta().found()
     expect(meta.run(register('n1', 1, 'a'), register('n2', 1)).map(({ type }) => type)).toEqual(['done', 'refused'])
   })
 })
 
-describe('those who watch', () => {
-  test('are told what is, then each change once', () => {
+describe('watchers', () => {
+  test('get the current state, then each change once', () => {
     const meta = new LocalMeta().found('n1')
     const told: string[] = []
     const end = meta.observer.watch((change) => told.push(change.type))
@@ -322,7 +322,7 @@ describe('those who watch', () => {
     expect(told).toHaveLength(7)
   })
 
-  test('a snapshot tells what differs', () => {
+  test('a snapshot reports only the differences', () => {
     const meta = new LocalMeta().found('n1')
     meta.one(set(put('x', '1'), put('y', '1')))
     const late = new MetaObserver()
@@ -336,7 +336,7 @@ describe('those who watch', () => {
     late.closed()
     late.opened(descriptor, meta.reader)
     expect(told.map(({ type }) => type)).toEqual(['setting-removed', 'setting', 'member'])
-    // What was told as it happened is not told again.
+    // Changes that were already reported are not reported again.
     const live: MetaChange[] = []
     meta.observer.watch((change) => live.push(change))
     live.length = 0
@@ -349,7 +349,7 @@ describe('those who watch', () => {
     expect(digest(late.state)).toEqual(digest(meta.observer.state))
   })
 
-  test('from afar: page by page, until all pages are of one revision', () => {
+  test('a node without a replica fetches pages until all have the same revision', () => {
     const meta = new LocalMeta().found('n1')
     for (let i = 0; i < 20; i++) meta.one(set(put(`k${i}`, 'v'.repeat(50_000))))
     const watch = new MetaWatch()
@@ -370,14 +370,14 @@ describe('those who watch', () => {
     expect(ask()).toEqual([])
   })
 
-  test('a page holds one record at least, however small it is to be', () => {
+  test('a page has at least one record, however small its size limit', () => {
     const meta = new LocalMeta().found('n1')
     const page = meta.query({ type: 'snapshot', from: null, bytesMax: 1, unless: null })
     expect(page).toMatchObject({ type: 'page', changes: [{ type: 'cluster' }] })
     expect(page).not.toMatchObject({ next: null })
   })
 
-  test('an answer of a replica that is behind is nothing', () => {
+  test('a response from a lagging replica is ignored', () => {
     const meta = new LocalMeta().found('n1')
     const watch = new MetaWatch()
     const old = meta.query(watch.next())
@@ -390,7 +390,7 @@ describe('those who watch', () => {
 
 describe('random histories', () => {
   for (const seed of seeds(10)) {
-    test(`every memory of the records is the same, seed=${seed}`, () => {
+    test(`all copies of the metadata agree, seed=${seed}`, () => {
       const random = seededRandom(seed)
       const meta = new LocalMeta()
       const watch = new MetaWatch()
@@ -412,7 +412,7 @@ describe('random histories', () => {
   }
 })
 
-/** What two memories must have in common, in any order. */
+/** Returns an order-independent summary for comparing two states. */
 function digest(state: MetaState): string[] {
   return [
     `revision ${state.revision}`,
@@ -423,7 +423,7 @@ function digest(state: MetaState): string[] {
   ]
 }
 
-/** Whatever the order of the fields. */
+/** Serializes a value regardless of the order of its fields. */
 function text(value: unknown): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1')
   if (typeof value !== 'object' || value === null) return String(value)

@@ -7,7 +7,7 @@ test.each([
   [50, 50],
   [1_000, 100],
   [10_000, 1_000],
-])('of %i tenants, %i at most are looked at in one tick, and each has new limits within a second', (count, tickMax) => {
+])('of %i tenants, at most %i are scanned per tick, and each gets new limits within a second', (count, tickMax) => {
   let limits = defaultSettings()
   let looks = 0
   const limitsOf = () => {

@@ -5,7 +5,7 @@ import { defaultSettings } from '../../../src/tenant/settings.ts'
 import type { SettingsSource } from '../../../src/tenant/settings-source.ts'
 import { figuresOf, ManualClock, tenant } from '../../plugin/helpers.ts'
 
-test('tenants at their limits are counted by name up to a thousand, the others together', () => {
+test('the first thousand tenants that exceed a quota get their own label, and the rest share one', () => {
   const clock = new ManualClock()
   const limits = { ...defaultSettings(), connectsPerSecondMax: 1 }
   const settings = { of: () => limits, onChange() {} } as unknown as SettingsSource

@@ -8,12 +8,12 @@ import { seeds } from '../../sim/seeds.ts'
 
 describe('the share of a node', () => {
   test.each([
-    ['alone it is all', [0], [100]],
-    ['nobody wants anything: evenly', [0, 0], [50, 50]],
-    ['one wants all: nearly all, something is left for who begins', [1000, 0], [98.5, 1.5]],
-    ['all want all: evenly', [1000, 1000, 1000, 1000], [25, 25, 25, 25]],
-    ['who wants less gets that, the rest is shared', [10, 1000, 1000], [10, 45, 45]],
-    ['what nobody wants lies on top, evenly', [30, 50], [40, 60]],
+    ['a single node gets everything', [0], [100]],
+    ['no demand is split evenly', [0, 0], [50, 50]],
+    ['one busy node gets everything but the reserve', [1000, 0], [98.5, 1.5]],
+    ['equal demand is split evenly', [1000, 1000, 1000, 1000], [25, 25, 25, 25]],
+    ['a low demand is met, and the rest is split', [10, 1000, 1000], [10, 45, 45]],
+    ['the surplus is split evenly on top', [30, 50], [40, 60]],
   ])('%s', (_what, wanted, shares) => {
     const given = wanted.map((_, own) => fairShare(100, wanted, own))
     expect(given.map((share) => Math.round(share * 10) / 10)).toEqual(shares)
@@ -24,7 +24,7 @@ const QUOTA = 1_000
 const ACME = tenant('acme')
 const SETTINGS = { ...defaultSettings(), connectsPerSecondMax: QUOTA, inboundBytesPerSecondMax: QUOTA }
 
-/** Nodes that ask for as much as their clients want, and tell each other over a network that loses and delays. */
+/** Simulated nodes that take quota for their clients, and exchange reports over a network with loss and delay. */
 class Cluster {
   nowMs = 1_000
   readonly #random: Random
@@ -45,7 +45,7 @@ class Cluster {
     })
   }
 
-  /** Uneven: most of it comes to few nodes. */
+  /** Spreads the demand unevenly, so that a few nodes get most of it. */
   spread(demand: number): void {
     const weights = this.#nodes.map(({ up }) => (up ? this.#random.below(1_000) ** 3 + 1 : 0))
     const sum = weights.reduce((a, b) => a + b)
@@ -56,13 +56,13 @@ class Cluster {
     this.#nodes[0]!.up = false
   }
 
-  /** The others find out that it is dead. */
+  /** Tells the other nodes that a node is dead. */
   bury(): void {
     const living = this.#nodes.filter(({ up }) => up).map(({ name }) => name)
     for (const { name, ledger } of this.#nodes) ledger.setOthers(living.filter((other) => other !== name))
   }
 
-  /** What all nodes together let through. */
+  /** Runs the cluster, and returns how much all nodes admitted together. */
   run(ms: number): number {
     const before = this.#used()
     for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += 10) {
@@ -72,14 +72,14 @@ class Cluster {
         node.owed += node.demand / 100
         const rate = node.ledger.of(ACME).rates.connectsPerSecond
         for (; node.owed >= 1; node.owed--) rate.take(1)
-        // Each at its own time.
-        if ((this.nowMs / 10 + i) % (TICK_MS / 10) === 0 && node.ledger.tick(this.nowMs)) this.#tell(node)
+        // The nodes' ticks are staggered.
+        if ((this.nowMs / 10 + i) % (TICK_MS / 10) === 0 && node.ledger.tick(this.nowMs)) this.#broadcast(node)
       }
     }
     return this.#used() - before
   }
 
-  #tell({ name, ledger }: { name: string; ledger: Ledger }): void {
+  #broadcast({ name, ledger }: { name: string; ledger: Ledger }): void {
     const report = ledger.report()
     for (const other of this.#nodes) {
       if (other.name === name || this.#random.below(100) < this.#lossPercent) continue
@@ -94,7 +94,7 @@ class Cluster {
 }
 
 describe.each([1, 2, 3, 5, 7])('%i nodes', (nodes) => {
-  test.each(seeds(8))('use the quota, all of it and no more, seed=%i', (seed) => {
+  test.each(seeds(8))('use the whole quota and no more, seed=%i', (seed) => {
     const random = seededRandom(seed * 100 + nodes)
     const cluster = new Cluster(random, nodes, 5)
     const expectQuota = (demand: number, what: string) => {
