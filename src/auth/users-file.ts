@@ -84,7 +84,7 @@ export function isLineFormat(text: string, file = 'users.yml'): boolean {
 function rejectMosquittoAcl(text: string, file: string): void {
   const line = text.split('\n').findIndex((each) => /^(user|topic|pattern)[ \t]+[^\s:]/.test(each))
   if (line < 0) return
-  const advice = 'write the rules in YAML under "acl:" (conf/README.md shows how to convert them)'
+  const advice = 'write the rules in YAML under "acl:" (docs/configuration.md shows how to convert them)'
   throw invalid(file, line + 1, `this is a mosquitto ACL file, which is not supported; ${advice}`)
 }
 

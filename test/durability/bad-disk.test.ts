@@ -103,7 +103,7 @@ describe('a write that the disk refuses', () => {
     send(talker, 2, 'lost')
     const { code } = await node.finished
     expect(code).toBe(1)
-    expect(node.output).toMatch(/The disk failed: the process ends.*\n?.*Input\/output error/)
+    expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*Input\/output error/)
     expect(talker.heard.filter(({ cmd }) => cmd === 'puback')).toEqual([])
     rmSync(order)
     await node.start()
@@ -126,7 +126,7 @@ describe('a write that the disk refuses', () => {
     writeFileSync(order, '')
     send(talker, 2, 'lost')
     expect((await node.finished).code).toBe(1)
-    expect(node.output).toMatch(/The disk failed: the process ends.*no space left on device/)
+    expect(node.output).toMatch(/Disk write failed: exiting.*no space left on device/)
     rmSync(order)
     await node.start()
     expect(await takeAll(node, 'kept')).toEqual(['kept'])
@@ -143,7 +143,7 @@ describe('a write that the disk refuses', () => {
     }
     for (let id = 2; id < 100; id++) send(talker, id, 'x'.repeat(50_000))
     expect((await node.finished).code).toBe(1)
-    expect(node.output).toMatch(/The disk failed: the process ends.*\n?.*File too large/)
+    expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*File too large/)
     const acked = talker.heard.filter(({ cmd }) => cmd === 'puback').length
     await node.start()
     const { talker: next } = await talk(node, 'publisher')

@@ -85,7 +85,7 @@ test('handles a directory that is not a data directory, and one without a store'
   for (const folder of [`${root}/other`, `${root}/missing`]) {
     const { code, stdout, stderr } = await runCli(['check', folder])
     expect({ code, stdout }).toEqual({ code: 1, stdout: '' })
-    expect(stderr).toBe(`flockmq: "${folder}" is no data folder: it holds no flockmq.json\n`)
+    expect(stderr).toBe(`flockmq: "${folder}" is not a data directory: it has no flockmq.json\n`)
   }
   const memory = await spawnCli(['start', '--data', `${root}/memory`, ...ANY_PORTS, '--set', 'store.engine=memory'])
   await memory.waitFor(/^ready /m)

@@ -222,14 +222,14 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
   [
     'a lost route of a group',
     (db) => db.delete('dist', db.find('dist', 'default\0b')),
-    'The group of the subscription',
+    'The shared subscription has no route',
   ],
   [
     'a route of another incarnation',
     (db) => db.flip('dist', db.find('dist', 'default\0a/#'), 8, 8),
     'The route of the sub',
   ],
-  ['a route with other options', (db) => db.flip('dist', db.find('dist', 'default\0a/#'), -1, 4), 'other options'],
+  ['a route with other options', (db) => db.flip('dist', db.find('dist', 'default\0a/#'), -1, 4), 'different options'],
   ['a route without a filter', (db) => db.put('dist', Buffer.from('default\0\0\x01n'), EMPTY), 'Cannot read a route'],
   [
     'a lost queue entry',

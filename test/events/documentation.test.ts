@@ -1,15 +1,21 @@
+/** Checks the event catalogue against the source, and generates the tables of docs/events.md. Update them with `-u`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { DROP_REASONS, EVENTS } from '../../src/events/index.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
 import { endedWord, refusedWord } from '../../src/mqtt/connection/disconnect-reasons.ts'
+import { withGeneratedBlocks } from '../config/generated-page.ts'
+import { markdownTable } from '../config/markdown.ts'
 
-/** All of src but the catalogue itself. */
+const PAGE = 'docs/events.md'
+const CATALOGUE = join('events', 'catalogue.ts')
+
+/** Returns all source code except the catalogue itself. */
 function sources(): string {
   const files = readdirSync('src', { recursive: true, encoding: 'utf8' })
   return files
-    .filter((file) => file.endsWith('.ts') && file !== join('plugin', 'events.ts'))
+    .filter((file) => file.endsWith('.ts') && file !== CATALOGUE)
     .map((file) => readFileSync(join('src', file), 'utf8'))
     .join('\n')
 }
@@ -30,7 +36,7 @@ test('every event of the catalogue is named by a test', () => {
   expect(Object.keys(EVENTS).filter((type) => !text.includes(type))).toEqual([])
 })
 
-test('connections end for the reasons of the catalogue, and for each of them', () => {
+test('the reason codes map to exactly the connection reasons in the catalogue', () => {
   const codes = Object.values(REASON)
   const refused = new Set([...codes.map(refusedWord), 'auth-aborted'])
   expect([...refused].sort()).toEqual([...EVENTS['client.refused'].reasons].sort())
@@ -38,13 +44,12 @@ test('connections end for the reasons of the catalogue, and for each of them', (
   expect([...ended].sort()).toEqual([...EVENTS['client.disconnected'].reasons].sort())
 })
 
-test('the table of what others report names events and reasons that exist', () => {
-  const rows = [
-    ...readFileSync('src/plugin/README.md', 'utf8').matchAll(/^\| `(?:[A-Z0-9_]+|[a-z]+\.[a-z]+)` \| (.*) \|$/gm),
-  ]
+test('the comparison with other brokers names only events and reasons that exist', () => {
+  const section = readFileSync(PAGE, 'utf8').split('\n## Equivalents in other brokers\n')[1]!
+  const rows = [...section.matchAll(/^\| `(?:[A-Z0-9_]+|[a-z]+\.[a-z]+)` \| (.*) \|$/gm)]
   expect(rows).toHaveLength(84 + 19)
   for (const [, ours] of rows) {
-    if (ours!.startsWith('left out: ')) continue
+    if (ours!.startsWith('No equivalent: ')) continue
     const [type, ...words] = [...ours!.matchAll(/`([^`]+)`/g)].map(([, word]) => word!)
     const spec = EVENTS[type as keyof typeof EVENTS]
     expect([ours, spec !== undefined]).toEqual([ours, true])
@@ -52,3 +57,49 @@ test('the table of what others report names events and reasons that exist', () =
     expect(known).toEqual(expect.arrayContaining(words))
   }
 })
+
+test('the tables of the event reference are current', async () => {
+  const blocks = {
+    types: typeTable(),
+    'connection-reasons': connectionReasonTable(),
+    'drop-reasons': dropReasonTable(),
+  }
+  await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../${PAGE}`)
+})
+
+function codeList(words: readonly string[]): string {
+  return words.map((word) => `\`${word}\``).join(', ')
+}
+
+function typeTable(): string {
+  const rows = Object.entries(EVENTS).map(([type, spec]) => [
+    codeList([type]),
+    'perMessage' in spec ? 'per message' : spec.level,
+    spec.sentence,
+    codeList('reasons' in spec ? spec.reasons : []),
+    codeList(Object.keys('detail' in spec ? spec.detail : {})),
+  ])
+  return markdownTable(['Type', 'Log level', 'Meaning', 'Reasons', 'Other detail fields'], rows)
+}
+
+function connectionReasonTable(): string {
+  const rows = Object.entries(REASON).flatMap(([name, code]) => {
+    const reasons = [refusedWord(code), endedWord(code)].map((word) => (word === 'internal' ? '' : codeList([word])))
+    const isAlias = Object.entries(REASON).find(([, other]) => other === code)![0] !== name
+    if (isAlias || reasons.join('') === '') return []
+    const hex = code.toString(16).toUpperCase().padStart(2, '0')
+    return [[`0x${hex} ${name.toLowerCase().replaceAll('_', ' ')}`, ...reasons]]
+  })
+  return markdownTable(['Reason code', '`client.refused`', '`client.disconnected`'], rows)
+}
+
+/** Each drop reason is described by the comment next to it in the catalogue. */
+function dropReasonTable(): string {
+  const source = readFileSync(join('src', CATALOGUE), 'utf8')
+  const described = [...source.matchAll(/^ {2}'([a-z-]+)', \/\/ (.+)$/gm)]
+  expect(described.map(([, reason]) => reason)).toEqual([...DROP_REASONS])
+  return markdownTable(
+    ['Reason', 'Meaning'],
+    described.map(([, reason, meaning]) => [codeList([reason!]), meaning!]),
+  )
+}

@@ -1,0 +1,40 @@
+/** Generates the tables of docs/tenant-settings.md. Run this file with `-u` to update the page. */
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import { SETTINGS } from '../../src/tenant/index.ts'
+import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'
+import { CLIENT_SETTINGS } from '../../src/tenant/settings-client.ts'
+import { PROTOCOL_SETTINGS } from '../../src/tenant/settings-protocol.ts'
+import type { SettingTable } from '../../src/tenant/settings-table.ts'
+import { TENANT_SETTINGS } from '../../src/tenant/settings-tenant.ts'
+import { withGeneratedBlocks } from '../config/generated-page.ts'
+import { markdownTable, markdownText } from '../config/markdown.ts'
+
+const PAGE = 'docs/tenant-settings.md'
+const TABLES = { protocol: PROTOCOL_SETTINGS, client: CLIENT_SETTINGS, tenant: TENANT_SETTINGS, quotas: QUOTA_SETTINGS }
+
+function settingsTable(settings: SettingTable): string {
+  const rows = Object.entries(settings).map(([name, option]) => {
+    const value = option.type === 'integer' ? formatInteger(option, option.default) : String(option.default)
+    return [`\`${name}\``, `\`${value}\``, describeAllowed(option), markdownText(option.sentence)]
+  })
+  return markdownTable(['Setting', 'Default', 'Values', 'Description'], rows)
+}
+
+test('the reference lists every setting with its default, range and description', async () => {
+  expect(Object.values(TABLES).flatMap(Object.keys)).toEqual(Object.keys(SETTINGS))
+  const blocks = Object.fromEntries(Object.entries(TABLES).map(([name, table]) => [name, settingsTable(table)]))
+  await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../${PAGE}`)
+})
+
+test('no setting needs a restart, as the reference says', () => {
+  expect(Object.entries(SETTINGS).filter(([, { live }]) => !live)).toEqual([])
+})
+
+test('the comparison with other brokers names only settings that exist', () => {
+  const section = readFileSync(PAGE, 'utf8').split('\n## Equivalents in other brokers\n')[1]!
+  const names = [...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)
+  expect(names.length).toBeGreaterThan(50)
+  expect(Object.keys(SETTINGS)).toEqual(expect.arrayContaining(names))
+})
