@@ -275,7 +275,7 @@ async function readText(path: string): Promise<string> {
     return decodeText(await readFile(path))
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException
-    const why = code === 'ENOENT' ? 'no such file; create it with "flockmq passwd"' : describeFileError(cause)
+    const why = code === 'ENOENT' ? 'there is no such file; create it with "flockmq passwd"' : describeFileError(cause)
     throw new BrokerError('CONFIG_INVALID', `Cannot read "${path}": ${why}`, { cause })
   }
 }

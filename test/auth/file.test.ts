@@ -327,7 +327,7 @@ describe('reloading real files', () => {
     rmSync(path)
     for (let i = 0; i < 3; i++) await auth.reloadIfChanged()
     expect(errors()).toHaveLength(2)
-    expect(errors()[1]).toContain('no such file')
+    expect(errors()[1]).toContain('there is no such file')
     expect(codeOf(await login('a', 'x'))).toBe(0)
     expect(figuresOf(auth)).toMatchObject({ flockmq_auth_reload_failures_total: 2, flockmq_auth_users: 1 })
     writeFileSync(path, await user('b'))

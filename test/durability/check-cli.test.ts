@@ -24,7 +24,7 @@ beforeAll(async () => {
   await talker.publish('r', 'retained', { retain: true })
   const running = await runCli(['check', data])
   expect(running).toMatchObject({ code: 1, stdout: '' })
-  expect(running.stderr).toMatch(/^flockmq: Cannot use the data folder .*: process \d+ runs on it/)
+  expect(running.stderr).toMatch(/^flockmq: Cannot use the data directory .*: it is in use by process \d+/)
   await node.kill()
 }, 60_000)
 
