@@ -163,7 +163,7 @@ test('while a write hangs, requests that need space are refused, and afterwards 
   const { talker: other } = await talk(node, 'other')
   writeFileSync(order, 'hang')
   send(talker, 1, 'hangs')
-  await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('not come back')
+  await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('a disk write is stalled')
   expect(await publish(other, 1, 'refused')).toBe(0x97)
   expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
   // Traffic that needs no disk continues.

@@ -166,7 +166,7 @@ const expiry = index(0)
 const delay = index(1)
 
 const CASES: [string, (records: Records) => void, string | RegExp][] = [
-  ['a lost descriptor', (db) => db.delete('meta', descriptorKey('inbox', 'inbox-1')), 'has records and no descriptor'],
+  ['a lost descriptor', (db) => db.delete('meta', descriptorKey('inbox', 'inbox-1')), 'has records but no descriptor'],
   ['a range that starts too late', (db) => cut(db, { start: Buffer.from('m') }), 'No range holds the keys before'],
   ['a range that ends too soon', (db) => cut(db, { end: Buffer.from('m') }), 'No range holds the keys after'],
   [
@@ -175,24 +175,28 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       cut(db, {}, 'dist-9')
       db.put('meta', Buffer.from('dist\0dist-9\0a'), Buffer.of(0, 0, 0))
     },
-    'Both "dist-1" and "dist-9" hold keys',
+    'Ranges "dist-1" and "dist-9" overlap',
   ],
   ['a lost applied state', (db) => db.delete('meta', Buffer.from('dist\0dist-1\0a')), 'no applied state'],
-  ['a lost mark', (db) => db.delete('meta', db.find('meta', 'inbox\0inbox-1\0s')), 'of a stream that has no mark'],
+  ['a lost mark', (db) => db.delete('meta', db.find('meta', 'inbox\0inbox-1\0s')), 'cached for an unknown stream'],
   [
     'a mark that is too low',
     (db) => db.put('meta', db.find('meta', 'inbox\0inbox-1\0s'), Buffer.of(1, 1)),
-    /Answers go to \d+, the mark to 1$/,
+    /Responses are cached up to command \d+, but the last applied command is 1$/,
   ],
   ['corrupt stored responses', (db) => db.flip('meta', db.find('meta', 'inbox\0inbox-1\0w'), 0), /^meta .*: /],
-  ['a lost log entry', (db) => db.delete('raft', logEntry(db, 2)), /Entry \d+ follows on entry \d+/],
-  ['a log that begins too late', (db) => db.delete('raft', logEntry(db, 1)), /begins with entry \d+ after \d+/],
-  ['a cut log entry', (db) => db.put('raft', logEntry(db, 1), Buffer.of(1)), /^raft .*damaged/],
-  ['a log without its state', (db) => db.delete('raft', Buffer.from('inbox-1\0s')), 'entries, and no state'],
+  ['a lost log entry', (db) => db.delete('raft', logEntry(db, 2)), /Entry \d+ follows entry \d+/],
+  [
+    'a log that begins too late',
+    (db) => db.delete('raft', logEntry(db, 1)),
+    /starts at entry \d+, but was compacted up to \d+/,
+  ],
+  ['a cut log entry', (db) => db.put('raft', logEntry(db, 1), Buffer.of(1)), /^raft .*corrupt/],
+  ['a log without its state', (db) => db.delete('raft', Buffer.from('inbox-1\0s')), 'entries but no hard state'],
   [
     'a log without a range',
     (db) => db.put('raft', Buffer.from('inbox-7\0s'), Buffer.of(1, 1, 0, 1, 1, 1)),
-    'no such range',
+    'which does not exist',
   ],
   ['a lost log', (db) => db.deleteAll('raft', 'dist-1\0'), 'Range "dist-1" has no log'],
   [
@@ -201,7 +205,7 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       db.deleteAll('raft', 'dist-1\0e')
       db.put('raft', Buffer.from('dist-1\0s'), Buffer.of(1, 9, 0, 1, 1, 1))
     },
-    'is beyond the end, 1',
+    'is past the last log index 1',
   ],
   [
     'a log with a future term',
@@ -210,14 +214,14 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
       const later = { ...compacted, term: hardState.term + 1 }
       db.put('raft', Buffer.from(stateKey('dist-1')), Buffer.from(encodeState({ hardState, compacted: later })))
     },
-    'The last entry is of term',
+    'exceeds the replica',
   ],
   [
     'a group without voters',
     (db) => db.put('meta', Buffer.from('dist\0dist-1\0c'), Buffer.of(1, 0, 0, 0, 0, 0, 2)),
     'no voter',
   ],
-  ['a record of an unknown service', (db) => db.put('meta', Buffer.from('dost\0d'), EMPTY), 'It names no service'],
+  ['a record of an unknown service', (db) => db.put('meta', Buffer.from('dost\0d'), EMPTY), 'names no known service'],
   ['a lost route', (db) => db.delete('dist', db.find('dist', 'default\0a/#')), 'The subscription has no route'],
   [
     'a lost route of a group',

@@ -26,8 +26,8 @@ interface ChangeTimes {
 }
 
 interface PublishedReport {
-  tiding: RangeTiding
-  toldMs: number
+  report: RangeTiding
+  publishedMs: number
 }
 
 const RANGE = 'range/'
@@ -50,7 +50,7 @@ export class Tidings {
   #ownStore = ''
   #watcher = () => {}
   /** The latest report of each range, cached. Null after a change. */
-  #latest: Map<string, { leader: HostId; tiding: RangeTiding }> | null = null
+  #latest: Map<string, { leader: HostId; report: RangeTiding }> | null = null
   readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
 
   constructor(keys: Keys, clock: Clock) {
@@ -75,13 +75,13 @@ export class Tidings {
   tell(ranges: readonly RangeTiding[]): void {
     const nowMs = this.#clock.monotonic()
     const led = new Set<string>()
-    for (const tiding of ranges) {
-      const { id } = tiding.descriptor
+    for (const report of ranges) {
+      const { id } = report.descriptor
       led.add(id)
       const published = this.#own.get(id)
-      if (published !== undefined && !needsPublishing(published.tiding, tiding, nowMs - published.toldMs)) continue
-      this.#own.set(id, { tiding, toldMs: nowMs })
-      this.#keys.set(RANGE + id, encodeRangeTiding(tiding))
+      if (published !== undefined && !needsPublishing(published.report, report, nowMs - published.publishedMs)) continue
+      this.#own.set(id, { report, publishedMs: nowMs })
+      this.#keys.set(RANGE + id, encodeRangeTiding(report))
     }
     for (const id of [...this.#own.keys()]) {
       if (led.has(id)) continue
@@ -115,7 +115,7 @@ export class Tidings {
     let known = this.#rangesByService.get(service)
     if (known === undefined) {
       known = [...this.#ranges().values()]
-        .map(({ tiding }) => tiding.descriptor)
+        .map(({ report }) => report.descriptor)
         .filter((descriptor) => descriptor.service === service)
       this.#rangesByService.set(service, known)
     }
@@ -128,9 +128,9 @@ export class Tidings {
    */
   ranges(): HeardRange[] {
     const nowMs = this.#clock.monotonic()
-    const reported = [...this.#ranges().entries()].map(([id, { leader, tiding }]) => {
-      const { changedMs, ledMs } = this.#trackChanges(id, tiding, nowMs)
-      return { ...tiding, leader, changedForMs: nowMs - changedMs, ledForMs: nowMs - ledMs }
+    const reported = [...this.#ranges().entries()].map(([id, { leader, report }]) => {
+      const { changedMs, ledMs } = this.#trackChanges(id, report, nowMs)
+      return { ...report, leader, changedForMs: nowMs - changedMs, ledForMs: nowMs - ledMs }
     })
     for (const id of this.#changeTimes.keys()) if (!this.#ranges().has(id)) this.#changeTimes.delete(id)
     return reported
@@ -140,16 +140,16 @@ export class Tidings {
     this.#unwatch()
   }
 
-  #ranges(): Map<string, { leader: HostId; tiding: RangeTiding }> {
+  #ranges(): Map<string, { leader: HostId; report: RangeTiding }> {
     if (this.#latest !== null) return this.#latest
-    const reported = new Map<string, { leader: HostId; tiding: RangeTiding }>()
+    const reported = new Map<string, { leader: HostId; report: RangeTiding }>()
     for (const { host, value } of this.#keys.entries(RANGE)) {
-      const tiding = decodeRangeTiding(value)
-      if (tiding === null) continue
-      const { id } = tiding.descriptor
+      const report = decodeRangeTiding(value)
+      if (report === null) continue
+      const { id } = report.descriptor
       const known = reported.get(id)
       // A deposed leader may still advertise the range, so the highest term wins.
-      if (known === undefined || known.tiding.term < tiding.term) reported.set(id, { leader: host, tiding })
+      if (known === undefined || known.report.term < report.term) reported.set(id, { leader: host, report })
     }
     this.#latest = reported
     return reported

@@ -165,7 +165,7 @@ export class GroupCommit {
     this.#sentMs = this.#options.clock.monotonic()
     this.#options.begin?.(group.batches)
     this.#options.writer.land(group, this.#number + 1).then(
-      (landed) => this.#onWritten(group, landed),
+      (result) => this.#onWritten(group, result),
       (error: Error) => this.fail(error),
     )
   }

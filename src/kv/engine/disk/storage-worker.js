@@ -31,7 +31,7 @@ import { decodeNumber, FORMAT, FORMAT_KEY, NUMBER_KEY } from './layout.js'
 /** @typedef {Group | { type: 'close' }} Request */
 /**
  * @typedef {{ type: 'opened', number: number, lost: number }
- *   | { type: 'landed', durable: number, syncs: number }
+ *   | { type: 'written', durable: number, syncs: number }
  *   | { type: 'failed', message: string } | { type: 'closed' }} Reply
  */
 
@@ -123,7 +123,7 @@ export class StorageWorker {
       this.#markDurable()
       this.#marker?.note(this.#durable)
     }
-    this.#post({ type: 'landed', durable: this.#durable, syncs: this.#writer.syncs })
+    this.#post({ type: 'written', durable: this.#durable, syncs: this.#writer.syncs })
     if (sync) this.#scheduleMarkerSync()
   }
 

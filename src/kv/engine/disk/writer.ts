@@ -42,7 +42,7 @@ export interface Opened {
 
 type Reply =
   | ({ type: 'opened' } & Opened)
-  | ({ type: 'landed' } & Landed)
+  | ({ type: 'written' } & Landed)
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
@@ -84,13 +84,13 @@ export class WorkerWriter implements Writer {
 
   land(group: Group, first: number): Promise<Landed> {
     const { bytes, used, batches, sync } = group
-    const landed = this.#reply('landed')
+    const written = this.#reply('written')
     if (this.#failure === null) {
       const enclosed = used > MAILBOX_BYTES ? bytes.slice(0, used) : null
       if (enclosed === null) this.#mailbox.set(bytes.subarray(0, used))
       this.#worker.postMessage({ type: 'group', enclosed, bytes: used, first, count: batches.length, sync })
     }
-    return landed
+    return written
   }
 
   async close(): Promise<void> {
