@@ -181,7 +181,7 @@ test('the throttle plugin limits publish rates and retained messages', async () 
   let lacking = 'retainTopics'
   const node = await new TestNode({}, null, { hasResource: (_tenant, resource) => resource !== lacking }).start()
   const body = { topic: 'a', payload: 'x' }
-  expect(await node.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* may retain no more/)
+  expect(await node.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* has reached its retained message quota/)
   lacking = 'inboundBytesPerSecond'
   await node.harness.run(300)
   expect(await node.ask('POST /publish/batch', { body: { messages: [body] } })).toMatchObject({
