@@ -116,13 +116,13 @@ export function mergePages(
 ): { groups: RangeGroup[]; next: string | null } {
   const groups = new Map<string, RangeGroup>()
   const groupOf = (id: string): RangeGroup => {
-    const group = groups.get(id) ?? { id, told: new Map(), heard: null }
+    const group = groups.get(id) ?? { id, reports: new Map(), heard: null }
     groups.set(id, group)
     return group
   }
   let until: string | null = null
   for (const [store, { ranges, more }] of pages) {
-    for (const told of ranges) groupOf(told.id).told.set(store, told)
+    for (const report of ranges) groupOf(report.id).reports.set(store, report)
     const last = ranges.at(-1)?.id
     if (more && last !== undefined && (until === null || last < until)) until = last
   }
@@ -130,8 +130,8 @@ export function mergePages(
     if (matches(report.descriptor, query)) groupOf(report.descriptor.id).heard = report
   }
   // A gossiped report is stale if all of the range's nodes responded and none has it: the range has been merged away.
-  const exists = ({ told, heard: hint }: RangeGroup) =>
-    told.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
+  const exists = ({ reports, heard: hint }: RangeGroup) =>
+    reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
   const all = [...groups.values()].filter(exists).sort((a, b) => compare(a.id, b.id))
   const whole = until === null ? all : all.filter(({ id }) => id <= until)
   const page = whole.slice(0, query.limit)
@@ -142,7 +142,7 @@ export function mergePages(
 export interface RangeGroup {
   id: string
   /** The replicas' own reports, by store id. */
-  told: Map<string, ToldReplica>
+  reports: Map<string, ToldReplica>
   heard: HeardRange | null
 }
 
@@ -156,13 +156,13 @@ export function rangeOf(
   nameOf: (store: string) => string,
   answered: (store: string) => boolean,
 ): RangeInfo {
-  const told = [...group.told.entries()]
+  const reports = [...group.reports.entries()]
   const shape = newest(group)
-  const leading = told.filter(([, { leads }]) => leads).sort(([, a], [, b]) => b.term - a.term)[0]
+  const leading = reports.filter(([, { leads }]) => leads).sort(([, a], [, b]) => b.term - a.term)[0]
   const leader = leading?.[0] ?? group.heard?.leader ?? null
   const { id, heard } = group
   const replicas = shape.replicas.map(({ store, replica, role: kind }): ReplicaInfo => {
-    const own = group.told.get(store)
+    const own = group.reports.get(store)
     const lag = store === leader ? 0 : (leading?.[1].lag[store] ?? heard?.lag[store] ?? null)
     const { role = null, commit = null, applied = null, logBytes = null, halted = null } = own ?? {}
     const known = { role, commit, applied, lag, logBytes, halted }
@@ -174,7 +174,7 @@ export function rangeOf(
   return {
     ...{ id, service, start, end, epoch, term },
     leader: leader === null ? null : { node: nameOf(leader), id: leader },
-    joint: told.some(([, { joint }]) => joint),
+    joint: reports.some(([, { joint }]) => joint),
     sizeBytes: heard?.sizeBytes ?? null,
     writeLoad: heard?.writeLoad ?? null,
     queryLoad: heard?.queryLoad ?? null,
@@ -191,11 +191,11 @@ function noteOf(own: ToldReplica | undefined, answered: boolean, lag: number | n
 }
 
 /** Returns the boundaries and replica set with the newest epoch, and the highest term reported. */
-function newest({ told, heard }: RangeGroup): Shape {
+function newest({ reports, heard }: RangeGroup): Shape {
   let best: Shape | null = null
   let term = heard?.term ?? 0
   const hinted = heard === null ? [] : [shapeOf(heard)]
-  for (const shape of [...hinted, ...told.values()]) {
+  for (const shape of [...hinted, ...reports.values()]) {
     term = Math.max(term, shape.term)
     if (best === null || isNewer(shape.epoch, best.epoch)) best = shape
   }

@@ -135,10 +135,10 @@ export class Rebalance {
     const { settings } = this.#options
     const spreadPercent = bounded('spreadPercent', parameters.spreadPercent ?? settings.spreadPercent, 0, PERCENT_MAX)
     const perSecond = bounded('perSecond', parameters.perSecond ?? settings.perSecond, 1, PER_SECOND_MAX)
-    const { serving, told, loads } = await this.#loads()
+    const { serving, reports, loads } = await this.#loads()
     const moves = planMoves(loads, spreadPercent)
     const nodes = serving.map(({ id, name }, i): RebalanceNode => {
-      const { connections, moving, unready: error } = told[i]!
+      const { connections, moving, unready: error } = reports[i]!
       return { name, id, connections, moving, excess: moves.find(({ from }) => from === id)?.count ?? 0, error }
     })
     return { info: { nodes, spreadPercent, perSecond }, moves }
@@ -147,12 +147,12 @@ export class Rebalance {
   /** Queries all nodes with the `mqtt` role. `loads` covers only those that can take part. */
   async #loads() {
     const serving = this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))
-    const told = await Promise.all(serving.map((member) => this.#queryNode(member)))
+    const reports = await Promise.all(serving.map((member) => this.#queryNode(member)))
     const loads = serving.flatMap(({ id, name }, i): NodeLoad[] => {
-      const { connections, reference, unready } = told[i]!
+      const { connections, reference, unready } = reports[i]!
       return connections === null || unready !== null ? [] : [{ id, name, connections, reference }]
     })
-    return { serving, told, loads }
+    return { serving, reports, loads }
   }
 
   async #queryNode({
@@ -168,8 +168,8 @@ export class Rebalance {
     if (self) return this.#localReport()
     if (state === 'dead') return silent(stopped ? 'it is stopped' : 'it is dead')
     try {
-      const told = await this.#options.control.ask(id, { ask: LOAD_REQUEST })
-      return isLoadReport(told) ? told : silent('it sent an invalid response')
+      const report = await this.#options.control.ask(id, { ask: LOAD_REQUEST })
+      return isLoadReport(report) ? report : silent('it sent an invalid response')
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return silent(error.message.replaceAll(id, name))

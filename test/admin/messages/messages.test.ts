@@ -102,7 +102,7 @@ class Reader implements EventSink {
 }
 
 const SUCCESS = { reasonCode: 0, reason: 'success' }
-const NOBODY = { reasonCode: 16, reason: 'no matching subscribers' }
+const NO_SUBSCRIBERS = { reasonCode: 16, reason: 'no matching subscribers' }
 
 test('a published message reaches clients with all its properties, and streams with the same JSON fields', async () => {
   const node = await new TestNode().start()
@@ -155,7 +155,7 @@ test('a message that no client could publish is rejected with the same reason', 
   for (const [body, expected] of refusals) {
     expect(await node.ask('POST /publish', { body })).toMatch(expected)
   }
-  expect(await node.ask('POST /publish', { body: { topic: 'a', payload: 'x'.repeat(1017) } })).toEqual(NOBODY)
+  expect(await node.ask('POST /publish', { body: { topic: 'a', payload: 'x'.repeat(1017) } })).toEqual(NO_SUBSCRIBERS)
 })
 
 test.each([
@@ -181,7 +181,9 @@ test('the throttle plugin limits publish rates and retained messages', async () 
   let lacking = 'retainTopics'
   const node = await new TestNode({}, null, { hasResource: (_tenant, resource) => resource !== lacking }).start()
   const body = { topic: 'a', payload: 'x' }
-  expect(await node.ask('PUT /retained/message', { body })).toMatch(/^QUOTA_EXCEEDED: .* has reached its retained message quota/)
+  expect(await node.ask('PUT /retained/message', { body })).toMatch(
+    /^QUOTA_EXCEEDED: .* has reached its retained message quota/,
+  )
   lacking = 'inboundBytesPerSecond'
   await node.harness.run(300)
   expect(await node.ask('POST /publish/batch', { body: { messages: [body] } })).toMatchObject({
@@ -189,7 +191,7 @@ test('the throttle plugin limits publish rates and retained messages', async () 
   })
   lacking = ''
   await node.harness.run(300)
-  expect(await node.ask('POST /publish', { body })).toEqual(NOBODY)
+  expect(await node.ask('POST /publish', { body })).toEqual(NO_SUBSCRIBERS)
 })
 
 test('a publish responds once it is persisted, and reports a storage failure', async () => {
@@ -225,7 +227,7 @@ test('a batch is published in order, with a result per message', async () => {
   }
   expect(await node.ask('POST /publish/batch', { body: { messages } })).toEqual({
     failed: 1,
-    outcomes: [SUCCESS, refused, NOBODY, SUCCESS],
+    outcomes: [SUCCESS, refused, NO_SUBSCRIBERS, SUCCESS],
   })
   await node.harness.settle()
   expect(client.payloads()).toEqual(['1', '2'])
@@ -256,7 +258,7 @@ test('a node without the mqtt role forwards publishes, and names the nodes that 
   const messages = [{ topic: 'a/2', payload: '2' }, { topic: 'b' }]
   expect(await node.ask('POST /publish/batch', { body: { messages } })).toEqual({
     failed: 0,
-    outcomes: [SUCCESS, NOBODY],
+    outcomes: [SUCCESS, NO_SUBSCRIBERS],
   })
   await other.harness.settle()
   expect(client.payloads()).toEqual(['1', '2'])

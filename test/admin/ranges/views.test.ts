@@ -61,7 +61,7 @@ test('paging shows every range once, complete and in order', () => {
     for (const group of groups) {
       seen.push(group.id)
       const held = onB.some((each) => each.descriptor.id === group.id)
-      expect([...group.told.keys()]).toEqual(held ? ['A', 'B'] : ['A'])
+      expect([...group.reports.keys()]).toEqual(held ? ['A', 'B'] : ['A'])
     }
     after = next
   }

@@ -12,15 +12,15 @@ import { World } from '../../sim/world.ts'
 import { flock } from './local-cluster.ts'
 
 const acme = 'acme' as TenantId
-const nobody: TraceWish = { client: null, topic: null, address: null }
+const noFilter: TraceWish = { client: null, topic: null, address: null }
 
 const event = (clientId: string, detail: BrokerEvent['detail'] = {}): BrokerEvent => ({
   ...{ type: 'publish.acknowledged', tenant: acme, clientId, timeMs: 0, reasonCode: 0, detail },
 })
 
 /** Returns the client ids of the events that a trace records. */
-function heard(wish: Partial<TraceWish>, events: BrokerEvent[], clients: string[] = []): string[] {
-  const trace = new Trace(acme, { ...nobody, ...wish }, { clients })
+function heard(filter: Partial<TraceWish>, events: BrokerEvent[], clients: string[] = []): string[] {
+  const trace = new Trace(acme, { ...noFilter, ...filter }, { clients })
   for (const each of events) trace.report(each)
   return trace.read(0, 100).events.map(({ clientId }) => clientId)
 }
@@ -45,7 +45,7 @@ describe('a trace on one node', () => {
   })
 
   test('keeps the newest events when full, and counts the lost ones', () => {
-    const trace = new Trace(acme, { ...nobody, client: 'a' }, { beganMs: 1_000 })
+    const trace = new Trace(acme, { ...noFilter, client: 'a' }, { beganMs: 1_000 })
     for (let i = 0; i < 12_000; i++) trace.report(event('a', { topic: String(i) }))
     const { events, lost } = trace.read(0, 10_000)
     expect(events.length).toBeLessThanOrEqual(5_000)
@@ -78,7 +78,7 @@ function world(...names: string[]) {
 describe('cluster-wide traces', () => {
   test('any node returns the events of all nodes in order, and continues from the cursor', async () => {
     const { nodes, publish } = world('n1', 'n2')
-    const { id } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
+    const { id } = await nodes[0]!.traces.begin(acme, { ...noFilter, client: 'a' }, 60)
     for (let i = 0; i < 6; i++) await publish(i % 2, i === 3 ? 'b' : 'a', String(i))
     const told: string[] = []
     let after = ''
@@ -97,7 +97,7 @@ describe('cluster-wide traces', () => {
   test('a node that was down at the start joins the trace at the next read', async () => {
     const { nodes, publish } = world('n1', 'n2')
     nodes[1]!.node.up = false
-    const { id, silent } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
+    const { id, silent } = await nodes[0]!.traces.begin(acme, { ...noFilter, client: 'a' }, 60)
     expect(silent).toMatchObject([{ node: 'n2' }])
     nodes[1]!.node.up = true
     await publish(1, 'a', 'unheard')
@@ -111,7 +111,7 @@ describe('cluster-wide traces', () => {
   test('an unresponsive node is reported by reads, streams and deletion', async () => {
     const { sim, nodes, publish } = world('n1', 'n2')
     const { traces } = nodes[0]!
-    const { id } = await traces.begin(acme, { ...nobody, client: 'a' }, 60)
+    const { id } = await traces.begin(acme, { ...noFilter, client: 'a' }, 60)
     const parts = { traces, clock: sim.clock } as Parameters<typeof watchRoutes>[0]
     const route = watchRoutes(parts).find(({ path }) => path.endsWith('/:id/events'))!
     if (!('stream' in route)) throw new Error('It is a stream')
@@ -142,7 +142,7 @@ describe('cluster-wide traces', () => {
   test('a trace expires, stays readable for a few minutes, and is then deleted', async () => {
     const { sim, nodes, publish } = world('n1')
     const { traces, events } = nodes[0]!
-    const { id } = await traces.begin(acme, { ...nobody, address: '::1' }, 60)
+    const { id } = await traces.begin(acme, { ...noFilter, address: '::1' }, 60)
     await publish(0, 'here', 'heard')
     await sim.run(60_000)
     expect(events.enabled('publish.acknowledged')).toBe(false)
@@ -156,7 +156,7 @@ describe('cluster-wide traces', () => {
 
   test('another tenant cannot read or delete a trace; its owner deletes it on all nodes', async () => {
     const { nodes } = world('n1', 'n2')
-    const { id } = await nodes[0]!.traces.begin(acme, { ...nobody, client: 'a' }, 60)
+    const { id } = await nodes[0]!.traces.begin(acme, { ...noFilter, client: 'a' }, 60)
     const { traces, events } = nodes[1]!
     const other = 'other' as TenantId
     expect(await traces.list(other)).toEqual({ traces: [], silent: [] })
@@ -171,8 +171,8 @@ describe('cluster-wide traces', () => {
   test('a tenant that uses all trace slots loses one to another tenant', async () => {
     const { nodes } = world('n1', 'n2')
     const { traces } = nodes[0]!
-    const wish = { ...nobody, client: 'a' }
-    const begin = (tenant: string, seconds: number) => traces.begin(tenant as TenantId, wish, seconds)
+    const filter = { ...noFilter, client: 'a' }
+    const begin = (tenant: string, seconds: number) => traces.begin(tenant as TenantId, filter, seconds)
     const count = async (tenant: string) => (await nodes[1]!.traces.list(tenant as TenantId)).traces.length
     const first = await begin('acme', 50)
     for (let i = 0; i < 15; i++) await begin('acme', 60)
@@ -186,9 +186,9 @@ describe('cluster-wide traces', () => {
   test('the number of traces is limited, and invalid cursors are rejected', async () => {
     const { nodes } = world('n1')
     const { traces } = nodes[0]!
-    const wish = { ...nobody, client: 'a' }
-    for (let i = 0; i < 16; i++) await traces.begin(acme, wish, 60)
-    await expect(traces.begin(acme, wish, 60)).rejects.toMatchObject({ code: 'OVERLOADED' })
+    const filter = { ...noFilter, client: 'a' }
+    for (let i = 0; i < 16; i++) await traces.begin(acme, filter, 60)
+    await expect(traces.begin(acme, filter, 60)).rejects.toMatchObject({ code: 'OVERLOADED' })
     const { id } = (await traces.list(acme)).traces[0]!
     for (const after of ['x', 'bnVsbA', 'eyJhIjoieCJ9']) {
       await expect(traces.read(acme, id, { after, limit: 9 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
