@@ -1,4 +1,6 @@
-/** The same specs against several brokers in alternation, so that a slow minute of the machine hits all of them. */
+/**
+ * Runs the same specs against several brokers in alternation, so that a slow period of the machine affects all of them.
+ */
 import { type BrokerOptions, unsupported } from './brokers/index.ts'
 import { count, describeSpec, figure, table } from './report.ts'
 import { runOnce } from './run.ts'
@@ -26,7 +28,7 @@ export async function compare(comparison: Comparison): Promise<{ results: Cell[]
   return { results, text: comparisonText(results) }
 }
 
-/** All rounds of one spec: a b c, a b c, ... */
+/** Runs all rounds of one spec, with the brokers interleaved: a b c, a b c, ... */
 export async function compareSpec(spec: Spec, { brokers, rounds, log }: Omit<Comparison, 'specs'>): Promise<Cell[]> {
   const cells = brokers.map(({ name }) => ({ name, runs: [] as Result[], problem: unsupported(name, spec) }))
   for (let round = 0; round < rounds; round++) {
@@ -45,13 +47,13 @@ export async function compareSpec(spec: Spec, { brokers, rounds, log }: Omit<Com
   return cells.map(({ name, runs, problem }) => ({ spec, broker: name, result: median(runs), problem }))
 }
 
-/** The run in the middle by rate; of an even number the slower of the two. */
+/** Returns the run with the median rate. With an even number of runs, it is the slower of the middle two. */
 export function median(runs: readonly Result[]): Result | null {
   const sorted = [...runs].sort((a, b) => a.receivedPerSecond - b.receivedPerSecond)
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? null
 }
 
-/** A row per spec and broker; ratios are the first broker's rate over the row's, and the row's CPU over the first's. */
+/** Formats one row per spec and broker. Both ratios compare with the first broker, and are above 1 if it is better. */
 export function comparisonText(cells: readonly Cell[]): string {
   const head = [
     'scenario',
@@ -73,8 +75,7 @@ export function comparisonText(cells: readonly Cell[]): string {
     if (cell.spec !== first?.spec) first = cell
     rows.push(row(cell, first))
   }
-  const note =
-    'ratio: rate of the first broker over this one; CPU of this one over the first broker. More than 1: the first is better.'
+  const note = 'ratio: above 1 means that the first broker is better (its rate / this rate, and this CPU / its CPU).'
   return `${table(head, rows)}\n${note}`
 }
 

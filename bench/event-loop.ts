@@ -5,15 +5,15 @@ import type { Progress, Spec } from './spec.ts'
 const answerTimeoutMs = 10_000
 
 export interface EventLoopWatch {
-  /** Follows the run: the page is read when the load is up, and again shortly before it ends. */
+  /** Call for each progress line. It scrapes the metrics when the load starts, and again shortly before it ends. */
   onLine(line: Progress): void
-  /** `eventLoopP99Ms`; empty for a broker without the page or the metric. */
+  /** Returns `eventLoopP99Ms`, or an empty object if the broker does not expose the metric. */
   figures(): Promise<Record<string, number>>
 }
 
 /**
- * FlockMQ's page counts from the reading before: the first reading starts the period, the second one is the figure,
- * so that nothing in between cuts the minute into small samples.
+ * FlockMQ reports the delay since the previous scrape. The first scrape therefore starts the period and the second
+ * gives the result, with none in between that would shorten it.
  */
 export function watchEventLoop(broker: Broker, spec: Spec): EventLoopWatch {
   const url = `http://${broker.target.host}:${broker.target.apiPort}/metrics`

@@ -1,4 +1,4 @@
-/** The tables "To reach" of the first and the durable release, as data and as pure judgements; reported, never asserted. */
+/** The performance goals, as tables of checks. They are reported, and never fail a build. */
 import type { BrokerOptions } from './brokers/index.ts'
 import { type Cell, compareSpec } from './compare.ts'
 import { count, figure, table } from './report.ts'
@@ -8,12 +8,12 @@ export interface Goal {
   name: string
   scenario: ScenarioName
   given: Partial<Spec>
-  /** Peers that run in the same turn. */
+  /** The other brokers to run for comparison. */
   peers: BrokerName[]
   checks: Check[]
 }
 
-/** One figure and the bound that it must keep; null when a run that it needs is missing. */
+/** One measurement and its target. `measure` returns null if a run that it needs is missing. */
 export interface Check {
   goal: string
   measure(own: Result, peer: (name: BrokerName) => Result | null): { text: string; met: boolean } | null
@@ -26,7 +26,7 @@ export interface Row {
   met: boolean | null
 }
 
-/** Everybody's table row: the rate of ours over a peer's. */
+/** Checks that FlockMQ's rate is at least `factor` times that of another broker. */
 function timesFaster(factor: number, name: BrokerName): Check {
   return {
     goal: `>= ${factor}x ${name}`,
@@ -36,14 +36,14 @@ function timesFaster(factor: number, name: BrokerName): Check {
       const ratio = own.receivedPerSecond / other.receivedPerSecond
       const rates = `${count(own.receivedPerSecond)}/s against ${count(other.receivedPerSecond)}/s`
       const [mine, theirs] = [own.cpuMicrosPerMessage, other.cpuMicrosPerMessage]
-      // On a shared machine the ratio by CPU time is the steadier one: shown, not judged.
+      // Also show the ratio of CPU time, which varies less on a shared machine. It does not affect the verdict.
       const byCpu = mine === null || theirs === null ? '' : `, ${(theirs / mine).toFixed(1)}x by CPU`
       return { text: `${ratio.toFixed(1)}x (${rates}${byCpu})`, met: ratio >= factor }
     },
   }
 }
 
-/** CPU per message of a peer over ours. */
+/** Checks that another broker uses at least `factor` times FlockMQ's CPU per message. */
 function timesCheaper(factor: number, name: BrokerName): Check {
   return {
     goal: `CPU per message ${factor === 1 ? 'at most' : `${factor}x below`} ${name}'s`,
@@ -82,10 +82,12 @@ const p50AtMostPeers: Check = {
   },
 }
 
-/** CPU that mosquitto took for a message of `pairs` where the goals were set. */
+/** Mosquitto's CPU time per message in `pairs`, on the machine on which the goals were set. */
 const REFERENCE_MICROS = 9.1
 
-/** Goals of time and rate mean the machine on which they were set: on a slower one they say little. */
+/**
+ * Checks that this machine is about as fast as the reference machine. On a slower one, the absolute goals mean little.
+ */
 const hostAsFast: Check = {
   goal: `mosquitto needs ${REFERENCE_MICROS} us CPU per message`,
   measure(_own, peer) {
@@ -96,7 +98,7 @@ const hostAsFast: Check = {
   },
 }
 
-/** What no scenario may do, whatever its speed. */
+/** Checks that no message was lost, duplicated or reordered. */
 const nothingLost: Check = {
   goal: 'nothing lost, twice or out of order',
   measure({ lost, duplicated, outOfOrder }) {
@@ -148,7 +150,7 @@ export const goalTable: Goal[] = [
   ]),
 ]
 
-/** With every acknowledgement on disk. */
+/** The goals for scenarios in which every acknowledgement waits for the disk. */
 export const durableTable: Goal[] = [
   goal('this host', 'pairs', {}, [hostAsFast]),
   goal('offline, full speed', 'offline-acks', {}, [rateAtLeast(60_000), nothingLost]),
@@ -176,7 +178,7 @@ export interface GoalsOptions {
   seconds: number
   floodSeconds: number
   rounds: number
-  /** Part of a goal's name; empty for all. */
+  /** Runs only the goals whose name contains this. Empty runs all. */
   only: string
   broker(name: BrokerName): BrokerOptions
   log(text: string): void
@@ -194,7 +196,7 @@ export async function goals(options: GoalsOptions): Promise<{ rows: Row[]; text:
   return { rows, text: goalsText(rows) }
 }
 
-/** A row for each check of the goal. */
+/** Returns one row for each check of the goal. */
 export function judge({ name, checks }: Goal, cells: readonly Cell[]): Row[] {
   const find = (broker: BrokerName) => cells.find((cell) => cell.broker === broker)
   const own = find('flockmq')
@@ -218,7 +220,7 @@ function goalsText(rows: readonly Row[]): string {
   )
 }
 
-/** A goal with the peers that its checks name. */
+/** Builds a goal, and selects the other brokers that its checks mention. */
 function goal(name: string, scenario: ScenarioName, given: Partial<Spec>, checks: Check[]): Goal {
   const text = checks.map((check) => check.goal).join(' ')
   return {

@@ -1,4 +1,4 @@
-/** `isolation`: how long messages of one tenant take while another one is at its limits, or storms with connects. */
+/** The `isolation` benchmark: the latency of a quiet tenant while a noisy tenant runs at its quotas. */
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -22,30 +22,37 @@ interface Load {
   connections: number
   /** TLS processes compete with the broker for its core. */
   oneCore?: boolean
-  /** Further settings of the broker. */
+  /** Extra `--set` arguments for the broker. */
   set: string[]
 }
 
-/** Resolves when a window may begin, with what ends the noise and tells what the tenant got. */
+/**
+ * Starts a kind of noise and resolves once measuring can begin. The returned function stops it and describes the noisy
+ * tenant's throughput.
+ */
 type Noise = (broker: Broker, tenant: string, load: Load) => Promise<() => Promise<string>>
 
 interface Windows {
   alone: Second[]
   beside: Second[]
-  /** What the noisy tenant got in the last of them. */
+  /** The noisy tenant's throughput in the last window. */
   got: string
 }
 
-/** Clients of the noisy tenant that connect again as soon as they are refused. */
+/** Number of the noisy tenant's clients that reconnect continuously. */
 const stormingClients = 500
-/** Before each window: the noisy clients have begun by then, and have used what their tenant had saved up. */
+/** Delay before each window, in which the noisy clients start and use up their tenant's burst allowance. */
 const leadSeconds = 3
-/** After a crowd has come all at once, the broker collects and compiles for some seconds: that is not what holding it costs. */
+/**
+ * Delay after many clients have connected, so that the resulting garbage collection and compilation are not measured.
+ */
 const settleSeconds = 15
-/** The tenant that warms the broker up has so many times the rates: it takes the same ways, and more often. */
+/**
+ * Factor by which the warm-up tenant's quotas exceed the noisy tenant's, so that the same code paths run more often.
+ */
 const warmTimes = 20
 const goalRatio = 1.25
-/** Of the seconds. A host that takes from more of them takes from the others too, less than is counted. */
+/** Minimum fraction of seconds without CPU steal time. Below it, the remaining seconds are probably disturbed too. */
 const countedMin = 0.4
 const stormProgram = fileURLToPath(new URL('./generator/storm.js', import.meta.url))
 
@@ -56,19 +63,19 @@ export function isolationCommand(program: Command): void {
   const names = Object.keys(noises) as Name[]
   program
     .command('isolation')
-    .description('latency of one tenant while another one floods, storms with connects or holds many, at its quotas')
+    .description("measure one tenant's latency while another floods, reconnects or holds connections at its quotas")
     .addArgument(new Argument('[noises...]', 'what the other tenant does').choices(names).default(names))
-    .option('--seconds <n>', 'of each window; who waits to connect is refused after 8', Number, 8)
-    .option('--rounds <n>', 'of a window alone and one beside the noise', Number, 9)
-    .option('--warmup <n>', 'rounds before, while the broker compiles its code on the same core', Number, 6)
-    .option('--messages <n>', 'that the noisy tenant may publish a second', Number, 10_000)
-    .option('--connects <n>', 'that it may make a second', Number, 100)
-    .option('--connections <n>', 'that it may have', Number, 15_000)
-    .option('--one-core', 'TLS processes compete with the broker for its core, instead of getting what it leaves')
-    .option('--set <key=value>', 'setting of the broker, may be repeated', (one, all: string[]) => [...all, one], [])
+    .option('--seconds <n>', 'duration of each window; a throttled connection is refused after 8', Number, 8)
+    .option('--rounds <n>', 'rounds, each with one window alone and one with the noise', Number, 9)
+    .option('--warmup <n>', 'unmeasured rounds first, while the broker compiles its code', Number, 6)
+    .option('--messages <n>', "the noisy tenant's quota of messages per second", Number, 10_000)
+    .option('--connects <n>', "the noisy tenant's quota of connects per second", Number, 100)
+    .option('--connections <n>', "the noisy tenant's quota of connections", Number, 15_000)
+    .option('--one-core', "run the TLS processes at normal priority on the broker's core, instead of at idle priority")
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', (one, all: string[]) => [...all, one], [])
     .action(async (chosen: Name[], load: Load) => {
       if (!mayGoFirst)
-        process.stderr.write('Without root and taskset, other programs of this machine add to the times\n')
+        process.stderr.write('Without root and taskset, other programs on this machine add to the measured latencies\n')
       const rows: string[][] = []
       for (const name of chosen) rows.push(rowOf(name, await measure(name, load)))
       const head = ['beside a', 'p50 ms', 'alone', 'p99 ms', 'alone', 'ratio', `goal ${goalRatio}`]
@@ -77,21 +84,21 @@ export function isolationCommand(program: Command): void {
     })
 }
 
-/** Windows take turns, as what the host itself does to a p99 changes from minute to minute. */
+/** Alternates quiet and noisy windows, because the machine's own effect on the p99 changes from minute to minute. */
 async function measure(name: Name, load: Load): Promise<Windows> {
   const secure = name === 'tls-storm' ? await tlsListener() : null
   const set = [
     ...rates('noisy', load, 1),
     ...rates('warm', load, warmTimes),
     `tenants.crowded.connectionsMax=${load.connections}`,
-    // As where it has more than the one core that it is kept on here.
+    // Enable TLS processes explicitly, because a broker pinned to one core would start none.
     ...(secure === null ? [] : [...secure.set, 'mqtt.limits.tlsProcessesMax=2']),
     ...load.set,
   ]
   const broker = await startBroker({
     ...{ name: 'flockmq', host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, mosquittoConf: [], set, first: true },
   })
-  // Of both tenants.
+  // Both tenants use this listener.
   const target = secure === null ? broker.target : { ...broker.target, port: secure.port, tls: true }
   const letSleep = keepAwake()
   let probe: Probe | null = null
@@ -131,17 +138,15 @@ function rowOf(name: Name, { alone, beside, got }: Windows): string[] {
   return [name, ...ms('p50'), ...ms('p99'), figure(ratio), verdict, seconds, figure(ratioOfAll), got]
 }
 
-/**
- * The p99 of all messages beside the noise against that of all alone. Seconds of which the host of a virtual machine took
- * something do not count, however good or bad they were.
- */
+/** Compares the p99 with noise to the p99 without. Seconds with CPU steal time are excluded, whatever their latency. */
 export function compare({ alone, beside }: Pick<Windows, 'alone' | 'beside'>) {
   const whole = [beside, alone].map((seconds) => seconds.filter(({ stolen }) => !stolen))
   const ratioOf = ([noisy, calm]: (Latency | null)[]) => (noisy?.p99 ?? Number.NaN) / (calm?.p99 ?? Number.NaN)
   const latencies = whole.map(latencyOf)
   const ratio = ratioOf(latencies)
-  const tells = whole[0]!.length >= beside.length * countedMin && whole[1]!.length >= alone.length * countedMin
-  const verdict = !tells ? 'host too noisy' : ratio <= goalRatio ? 'met' : 'missed'
+  const hasEnoughSamples =
+    whole[0]!.length >= beside.length * countedMin && whole[1]!.length >= alone.length * countedMin
+  const verdict = !hasEnoughSamples ? 'host too noisy' : ratio <= goalRatio ? 'met' : 'missed'
   return {
     latencies,
     ratio,
@@ -158,7 +163,7 @@ async function flood(broker: Broker, tenant: string, { seconds }: Load) {
   return async () => `${count((await flooding).receivedPerSecond)} messages/s got through`
 }
 
-/** Clients that connect, and connect again, whatever they are told. */
+/** Runs clients that reconnect continuously, whether they are accepted or refused. */
 async function storm({ target }: Broker, tenant: string) {
   const end = await connect({ target, username: `${tenant}/bench`, clients: stormingClients, stay: false })
   return async () => {
@@ -167,13 +172,13 @@ async function storm({ target }: Broker, tenant: string) {
   }
 }
 
-/** Clients that stay, and say nothing. Their tenant has no rate, or they would take minutes to come. */
+/** Opens idle connections. Their tenant has no connect rate limit, or they would take minutes to connect. */
 async function crowd({ target }: Broker, _tenant: string, { connections }: Load) {
   const end = await connect({ target, username: 'crowded/bench', clients: connections, stay: true })
   await delay(settleSeconds * 1000)
   return async () => {
     const { accepted } = await end()
-    // Until the broker has seen them go.
+    // Wait for the broker to process the disconnects.
     await delay(leadSeconds * 1000)
     return `${count(accepted)} connections`
   }

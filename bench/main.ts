@@ -31,29 +31,29 @@ interface Given extends Partial<Omit<Spec, 'scenario'>> {
 }
 
 const about: Record<ScenarioName, string> = {
-  pairs: 'each publisher to a subscriber of its own',
+  pairs: 'each publisher sends to its own subscriber',
   'fan-out': 'one publisher to all subscribers',
   'fan-in': 'all publishers to one subscriber with a + filter',
   shared: 'all publishers to one $share group',
   wildcard: 'pairs over many filters with + and #',
-  'persistent-online': 'pairs whose subscribers have persistent sessions, attached',
-  latency: 'pairs on a fixed schedule, latency from the intended time',
-  flood: 'pairs that saturate the broker; reads its event-loop delay',
-  'persistent-offline': 'queue for absent persistent sessions, then drain',
-  'offline-acks': 'from PUBLISH to PUBACK for absent persistent sessions; cost in CPU, fdatasyncs and bytes',
-  'offline-fan-out': 'each publish to very many absent persistent sessions',
+  'persistent-online': 'pairs whose subscribers have connected persistent sessions',
+  latency: 'pairs at a fixed rate, with latency from the scheduled send time',
+  flood: 'pairs that saturate the broker; reports its event loop delay',
+  'persistent-offline': 'queue messages for offline persistent sessions, then drain them',
+  'offline-acks': 'PUBLISH to PUBACK for offline persistent sessions; reports CPU, fdatasyncs and disk bytes',
+  'offline-fan-out': 'each message goes to many offline persistent sessions',
   long: 'queues that fill and drain for minutes: rate, latency, memory and disk over time',
-  retained: 'set retained messages, then read all by a wildcard',
+  retained: 'store retained messages, then read them all through a wildcard',
   connect: 'connects per second',
   idle: 'memory of idle connections',
   start: 'time from the start of the broker to the first message',
-  restart: 'time from a start on a full data folder to the first persistent session',
+  restart: 'time from a restart with a full data directory to the first resumed session',
 }
 
 const log = (text: string) => process.stderr.write(`${text}\n`)
 
 const program = new Command('bench')
-  .description('Benchmarks of FlockMQ and its peers. Figures go to stdout, progress to stderr.')
+  .description('Benchmark FlockMQ and other MQTT brokers. Results go to stdout, and progress to stderr.')
   .showHelpAfterError()
 
 for (const name of scenarioNames) {
@@ -72,13 +72,13 @@ for (const name of scenarioNames) {
 }
 
 brokerOptions(loadOptions(program.command('compare').argument('[scenario...]', scenarioNames.join(', '))))
-  .description('the same scenarios against several brokers, in alternation')
+  .description('run the same scenarios against several brokers, in alternation')
   .addOption(
     new Option('--brokers <names...>', 'brokers to compare')
       .choices(brokerNames)
       .default(['flockmq', 'mosquitto', 'aedes']),
   )
-  .option('--rounds <n>', 'runs of each cell; the median counts', positive, 1)
+  .option('--rounds <n>', 'runs per scenario and broker; the median is reported', positive, 1)
   .action(async (names: string[], given: Given) => {
     const scenarios = names.length > 0 ? names.map(scenarioName) : scenarioNames.filter((name) => name !== 'flood')
     const brokers = given.brokers!.map((name) => brokerOf(name, given))
@@ -89,11 +89,11 @@ brokerOptions(loadOptions(program.command('compare').argument('[scenario...]', s
   })
 
 brokerOptions(program.command('goals'))
-  .description('the goals of the first release, or of the durable one: goal, measured, met')
-  .option('--durable', 'those with every acknowledgement on disk')
-  .option('--seconds <n>', 'measured window of each run', positive, 4)
-  .option('--flood-seconds <n>', 'length of the flood', positive, 60)
-  .option('--rounds <n>', 'runs of each cell; the median counts', positive, 1)
+  .description('measure the performance goals and report which are met')
+  .option('--durable', 'use the goals in which every acknowledgement waits for the disk')
+  .option('--seconds <n>', 'duration of each measurement', positive, 4)
+  .option('--flood-seconds <n>', 'duration of the flood scenario', positive, 60)
+  .option('--rounds <n>', 'runs per scenario and broker; the median is reported', positive, 1)
   .option('--only <text>', 'only goals whose name contains this')
   .action(async (given: Given & { floodSeconds: number; only?: string; durable?: boolean }) => {
     const { rows, text } = await goals({
@@ -130,41 +130,41 @@ function loadOptions(command: Command): Command {
       new Option('--version <level>', '3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0').choices(['3', '4', '5']).argParser(level),
     )
     .addOption(new Option('--qos <n>', 'QoS of publishes and subscriptions').choices(['0', '1', '2']).argParser(level))
-    .option('--payload <bytes>', `bytes of payload, at least ${STAMP_BYTES}`, atLeast(STAMP_BYTES))
+    .option('--payload <bytes>', `payload size, at least ${STAMP_BYTES}`, atLeast(STAMP_BYTES))
     .option(
       '--connections <n>',
       'pairs; subscribers (fan-out); publishers (fan-in, shared, retained); clients (idle)',
       positive,
     )
-    .option('--in-flight <n>', 'unreceived messages of one publisher; connects under way', positive)
-    .option('--rate <n>', 'messages a second in all, on a fixed schedule (open loop); 0 for closed loop', atLeast(0))
-    .option('--burst <n>', 'messages that a publisher sends at once, in the open loop', positive)
-    .option('--seconds <n>', 'measured window', positive)
-    .option('--warmup <n>', 'seconds under load before it', atLeast(0))
-    .option('--one-per-segment', 'write each message by itself; window 1, pairs 500 unless given')
+    .option('--in-flight <n>', 'maximum messages in flight per publisher, or concurrent connects', positive)
+    .option('--rate <n>', 'total messages per second (open loop); 0 for a closed loop', atLeast(0))
+    .option('--burst <n>', 'messages per burst, in an open loop', positive)
+    .option('--seconds <n>', 'duration of the measurement', positive)
+    .option('--warmup <n>', 'seconds of load before the measurement', atLeast(0))
+    .option('--one-per-segment', 'write each message separately; defaults to 1 in flight and 500 pairs')
     .option('--group <n>', 'members of the shared group', positive)
     .option('--filters <n>', 'filters in "wildcard"', positive)
     .option(
       '--messages <n>',
-      'per subscriber (persistent-offline), in all (retained, restart, offline-fan-out)',
+      'messages per subscriber (persistent-offline) or in total (retained, restart, offline-fan-out)',
       positive,
     )
-    .option('--sessions <n>', 'absent sessions (offline-acks, offline-fan-out, long, restart)', positive)
-    .option('--queue-bytes <n>', 'payload in queues at which sessions come back (long)', positive)
+    .option('--sessions <n>', 'offline sessions (offline-acks, offline-fan-out, long, restart)', positive)
+    .option('--queue-bytes <n>', 'queued payload bytes at which the sessions reconnect (long)', positive)
     .option('--will', 'CONNECT with a will')
-    .option('--tls', 'clients with TLS, of FlockMQ or an external broker; needs openssl')
+    .option('--tls', 'connect with TLS (FlockMQ or an external broker); requires openssl')
 }
 
 function brokerOptions(command: Command): Command {
   return command
-    .option('--host <name>', 'of an external broker', '127.0.0.1')
-    .option('--port <n>', 'of an external broker', positive, 1883)
-    .option('--pid <n>', 'of an external broker, to read its CPU time and memory', atLeast(0), 0)
+    .option('--host <name>', 'host of an external broker', '127.0.0.1')
+    .option('--port <n>', 'MQTT port of an external broker', positive, 1883)
+    .option('--pid <n>', 'process id of an external broker, to read its CPU time and memory', atLeast(0), 0)
     .option('--api-port <n>', 'HTTP port of an external FlockMQ', atLeast(0), 0)
-    .option('--set <key=value>', 'setting of FlockMQ, may be repeated', collect, [])
-    .option('--mosquitto-conf <line>', 'further line of mosquitto.conf, may be repeated', collect, [])
-    .option('--json <file>', 'write the figures as JSON; "-" for stdout')
-    .option('--quiet', 'no progress lines')
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', collect, [])
+    .option('--mosquitto-conf <line>', 'extra line for mosquitto.conf (repeatable)', collect, [])
+    .option('--json <file>', 'write the results as JSON; "-" for stdout')
+    .option('--quiet', 'do not print progress')
 }
 
 function specOf(scenario: ScenarioName, given: Given): Spec {
@@ -205,7 +205,7 @@ function scenarioName(name: string): ScenarioName {
 function atLeast(min: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (text.trim() === '' || !(value >= min)) throw new InvalidArgumentError(`Must be a number from ${min} on.`)
+    if (text.trim() === '' || !(value >= min)) throw new InvalidArgumentError(`Must be a number of at least ${min}.`)
     return value
   }
 }

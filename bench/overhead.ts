@@ -1,4 +1,6 @@
-/** `overhead`: what quotas, events and scrapes cost the messages of `pairs`, in alternating runs with and without. */
+/**
+ * The `overhead` benchmark: the throughput of `pairs` with and without quotas, events and scrapes, in alternating runs.
+ */
 import type { Command } from 'commander'
 import { type Broker, startBroker } from './brokers/index.ts'
 import { count, figure, table } from './report.ts'
@@ -10,10 +12,10 @@ interface Load {
   rounds: number
 }
 
-/** Of throughput. */
+/** The largest acceptable loss of throughput. */
 const goalShare = 0.05
 const scrapeEveryMs = 1_000
-/** Quotas that count everything and are never reached, and a sink for all events that are not of every single message. */
+/** Settings that enable quotas too high to be reached, and a log sink for client events and dropped messages. */
 const WATCHED = [
   'tenants.bench.inboundMessagesPerSecondMax=1000000000',
   'tenants.bench.inboundBytesPerSecondMax=1000000000000',
@@ -27,9 +29,9 @@ const WATCHED = [
 export function overheadCommand(program: Command): void {
   program
     .command('overhead')
-    .description('QoS 0 throughput with quotas, events to the log and a scrape a second, against none of them')
-    .option('--seconds <n>', 'measured window of each run', Number, 3)
-    .option('--rounds <n>', 'of each; the median counts', Number, 5)
+    .description('compare QoS 0 throughput with and without quotas, event logging and one scrape per second')
+    .option('--seconds <n>', 'duration of each measurement', Number, 3)
+    .option('--rounds <n>', 'runs per configuration; the median is reported', Number, 5)
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
 }
 
@@ -47,8 +49,8 @@ async function measure(load: Load): Promise<string> {
   ]
   const pairs = plain.map(({ receivedPerSecond }, i) => 1 - watched[i]!.receivedPerSecond / receivedPerSecond)
   const cost = median(pairs)
-  const verdict = `costs ${figure(cost * 100)} % of the messages, median of ${load.rounds}; at most ${goalShare * 100} %`
-  const rows = [row('nothing', plain), row('all of it', watched)]
+  const verdict = `throughput is ${figure(cost * 100)} % lower (median of ${load.rounds}); goal at most ${goalShare * 100} %`
+  const rows = [row('nothing', plain), row('with all', watched)]
   return `${table(['', 'msg/s', 'CPU us'], rows)}\n${verdict}: ${cost <= goalShare ? 'met' : 'missed'}`
 }
 

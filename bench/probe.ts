@@ -7,40 +7,40 @@ import { LatencyRecorder } from './generator/latency.ts'
 import type { Latency, Target } from './spec.ts'
 
 const program = fileURLToPath(new URL('./generator/probe.js', import.meta.url))
-/** It collects its garbage every ten seconds, not every second. */
+/** A larger young generation, so that the probe collects garbage every ten seconds instead of every second. */
 const flags = ['--min-semi-space-size=16']
 const statPath = '/proc/stat'
-/** In a core's line of that file, see proc_stat(5). */
+/** The column of steal time in a core's line of /proc/stat. See proc_stat(5). */
 const stealColumn = 8
 
 export interface Second {
-  /** From publish to arrival, of each message that arrived in it. */
+  /** The latency of each message that arrived in this second. */
   micros: number[]
-  /** The kernel has counted time that the host of this virtual machine took from the broker's core or the probe's. */
+  /** True if the hypervisor took CPU time from the broker's or the probe's core in this second. */
   stolen: boolean
 }
 
-/** Steady messages of a tenant that does nothing else: what it notices of whatever the broker does meanwhile. */
+/** Runs the latency probe, which shows how other activity on the broker affects a quiet tenant. */
 export class Probe {
   readonly #child: Child = startPinned(generatorCore, process.execPath, [...flags, program], { ipc: true, first: true })
   readonly #ended = once(this.#child.process, 'exit').then(() => null)
 
   static async start(target: Target): Promise<Probe> {
     const probe = new Probe()
-    await probe.#ask(target)
+    await probe.#request(target)
     return probe
   }
 
-  /** Throws where no message arrives. */
+  /** Measures for `count` seconds. Throws if no message arrives. */
   async measure(count: number): Promise<Second[]> {
-    await this.#ask('begin')
+    await this.#request('begin')
     const beganMs = performance.now()
     const ticks = [stolenTicks()]
     while (ticks.length <= count) {
       await delay(Math.max(0, beganMs + ticks.length * 1000 - performance.now()))
       ticks.push(stolenTicks())
     }
-    const arrived = await this.#ask('end')
+    const arrived = await this.#request('end')
     const seconds = ticks.slice(1).map((after, i) => ({ micros: arrived[i] ?? [], stolen: after > ticks[i]! }))
     if (latencyOf(seconds) === null) throw new Error(`No message of the probe arrived in ${count} s`)
     return seconds
@@ -50,7 +50,7 @@ export class Probe {
     return this.#child.stop()
   }
 
-  async #ask(question: Target | string): Promise<number[][]> {
+  async #request(question: Target | string): Promise<number[][]> {
     const answered = once(this.#child.process, 'message')
     this.#child.process.send(question, () => {})
     const answer = await Promise.race([answered, this.#ended])
@@ -59,14 +59,14 @@ export class Probe {
   }
 }
 
-/** Of all their messages together; null: there are none. */
+/** Returns the latency percentiles over all these seconds, or null if they have no messages. */
 export function latencyOf(seconds: readonly Second[]): Latency | null {
   const latency = new LatencyRecorder()
   for (const { micros } of seconds) for (const took of micros) latency.record(0, took)
   return latency.summary()
 }
 
-/** Hundredths of a second since the machine started; 0 where the system does not tell. */
+/** Returns the steal time of both cores since boot, in hundredths of a second, or 0 if it is unavailable. */
 function stolenTicks(): number {
   if (!existsSync(statPath)) return 0
   const lines = readFileSync(statPath, 'latin1').split('\n')

@@ -14,7 +14,10 @@ export function cpuMicros(pid: number): number | null {
   }
 }
 
-/** Fields 14 and 15, counted behind the last ')': the process name may itself contain spaces and parentheses. */
+/**
+ * Parses fields 14 and 15 of /proc/<pid>/stat. They are counted from the last ')', because the process name may contain
+ * spaces and parentheses.
+ */
 export function parseCpuMicros(stat: string): number {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond
@@ -31,7 +34,7 @@ export function rssMib(pid: number): number | null {
   }
 }
 
-/** Those that its main thread has started; none where the kernel does not tell. */
+/** Returns the child processes of the main thread, or none if the kernel does not list them. */
 export function childrenOf(pid: number): number[] {
   try {
     return readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1').split(' ').filter(Boolean).map(Number)

@@ -17,7 +17,7 @@ export function describeSpec(spec: Spec): string {
   const name = { 3: '3.1', 4: '3.1.1', 5: '5.0' }[version]
   const load = rate > 0 ? `${rate} msg/s open loop` : `${inFlight} in flight`
   const more = `${onePerSegment ? ', one message per segment' : ''}${will ? ', with a will' : ''}${spec.tls ? ', TLS' : ''}`
-  if (scenario === 'connect') return `connect: MQTT ${name}, ${inFlight} under way${more}`
+  if (scenario === 'connect') return `connect: MQTT ${name}, ${inFlight} in flight${more}`
   if (scenario === 'idle') return `idle: MQTT ${name}, ${connections} connections${more}`
   return `${scenario}: MQTT ${name}, QoS ${qos}, ${payload} B, ${connections} connections, ${load}${more}`
 }
@@ -57,7 +57,7 @@ export function accounting({ sent, lost, duplicated, outOfOrder }: Result): stri
   return `${sent} sent, ${lost} lost, ${duplicated} duplicated, ${outOfOrder} out of order`
 }
 
-/** Columns as wide as their widest cell; the first one to the left, the others to the right. */
+/** Formats a table. The first column is left-aligned, and the others are right-aligned. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = head.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]?.length ?? 0)))
   const line = (cells: readonly string[]) =>
@@ -65,7 +65,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   return [line(head), widths.map((width) => '-'.repeat(width)).join('  '), ...rows.map(line)].join('\n')
 }
 
-/** 1234567 as 1.23M. */
+/** Abbreviates a count, such as 1234567 to 1.23M. */
 export function count(value: number): string {
   if (value >= 1e6) return `${(value / 1e6).toFixed(2)}M`
   if (value >= 1e4) return `${(value / 1e3).toFixed(0)}k`

@@ -1,6 +1,6 @@
 /**
- * Scenario `restart`: a data folder full of persistent sessions and retained messages; then from the start of the
- * broker's process to the first persistent session that is served, and to the first message that reached its queue.
+ * The `restart` scenario. It fills a data directory with persistent sessions and retained messages, then measures the
+ * time from process start until a session is resumed, and until it receives its first message.
  */
 import { type BrokerOptions, launch, type RunningBroker, removeFolder, temporaryFolder } from './brokers/index.ts'
 import { disconnectPacket, encodePublish, PUBACK, PublishRing } from './generator/codec.ts'
@@ -14,9 +14,12 @@ import type { Measured, Spec } from './spec.ts'
 
 const retryMs = 5
 const timeoutMs = 60_000
-const connectsUnderWay = 64
+const connectConcurrency = 64
 const sessionExpirySeconds = 86_400
-/** Loopback has 28,000 ports per source address, and a closed one rests for a minute. */
+/**
+ * Spreads connections over source addresses, because each has only 28,000 ports and a closed port stays in TIME_WAIT
+ * for a minute.
+ */
 const sourceAddresses = 200
 
 export async function measureRestart(
@@ -24,7 +27,7 @@ export async function measureRestart(
   spec: Spec,
   log: (text: string) => void,
 ): Promise<Measured> {
-  if (options.name === 'external') throw new Error('Cannot run "restart": an external broker is not ours to stop')
+  if (options.name === 'external') throw new Error('Cannot run "restart": an external broker cannot be restarted')
   const folder = temporaryFolder(options.name)
   try {
     await fill(options, spec, folder, log)
@@ -32,7 +35,7 @@ export async function measureRestart(
     for (const round of [1, 2, 3]) {
       const figures = await startOnce(options, spec, folder)
       log(`round ${round}: ${JSON.stringify(figures)}`)
-      // The best round: a busy machine only ever adds to it.
+      // Keep the best round, because other load on the machine can only make it slower.
       for (const [name, value] of Object.entries(figures)) extra[name] = Math.min(extra[name] ?? value, value)
     }
     const ms = extra.firstSessionMs!
@@ -68,15 +71,15 @@ async function storeSessions(broker: RunningBroker, spec: Spec, log: (text: stri
       await link.close(disconnectPacket)
     }
   }
-  await Promise.all(Array.from({ length: connectsUnderWay }, worker))
+  await Promise.all(Array.from({ length: connectConcurrency }, worker))
 }
 
-/** Each with a topic of its own, QoS 1: all are stored when all are acknowledged. */
+/** Stores retained messages on distinct topics. It uses QoS 1, so that all are stored once all are acknowledged. */
 async function storeRetained(broker: RunningBroker, spec: Spec, log: (text: string) => void): Promise<void> {
   const { messages, connections, payload, inFlight } = spec
   const flow = new Flow(new Meter(0))
   const share = Math.ceil(messages / connections)
-  // A publisher takes up new topics piece by piece: rings are small.
+  // Topics per publisher ring, to keep the rings small.
   const piece = 1_000
   const worker = async (publisher: number) => {
     for (let from = 0; from < share; from += piece) {
@@ -113,7 +116,7 @@ async function startOnce(options: BrokerOptions, spec: Spec, folder: string): Pr
     const i = Math.floor(spec.sessions / 2)
     const session = await connected(broker, began, `s${i}`)
     const firstSessionMs = performance.now() - began
-    if (!session.sessionPresent) throw new Error('The broker has forgotten a session')
+    if (!session.sessionPresent) throw new Error('The broker lost a session')
     const cpuMs = (cpuMicros(broker.target.pid) ?? 0) / 1000
     const rss = rssMib(broker.target.pid) ?? 0
     await session.exchange(topicOf(i), began)
@@ -127,7 +130,7 @@ async function startOnce(options: BrokerOptions, spec: Spec, folder: string): Pr
   }
 }
 
-/** Until the metrics page knows all of the sessions; 0 where there is no page. */
+/** Waits until the metrics count all sessions, and returns that count. Returns 0 if the broker has no metrics. */
 async function untilCounted(broker: RunningBroker, spec: Spec): Promise<number> {
   for (const began = performance.now(); performance.now() - began < timeoutMs; ) {
     const page = await readMetrics(broker.target)
@@ -135,10 +138,10 @@ async function untilCounted(broker: RunningBroker, spec: Spec): Promise<number> 
     if (sessions === null || sessions >= spec.sessions) return sessions ?? 0
     await new Promise((resolve) => setTimeout(resolve, 20))
   }
-  throw new Error('The broker does not count its sessions to the end')
+  throw new Error('Timed out waiting for the metrics to count all sessions')
 }
 
-/** Publishes to itself. */
+/** A resumed client that publishes to its own subscription. */
 class Returning extends Link {
   #arrived: () => void = () => {}
   #acked: () => void = () => {}
@@ -168,7 +171,7 @@ class Returning extends Link {
       await acked
       const late = new Promise<boolean>((resolve) => setTimeout(() => resolve(false), 500))
       if (await Promise.race([arrived.then(() => true), late])) return
-      if (performance.now() - began > timeoutMs) throw new Error('A message does not reach its session')
+      if (performance.now() - began > timeoutMs) throw new Error('Timed out waiting for a message to reach its session')
     }
   }
 }
@@ -182,7 +185,7 @@ async function connected(broker: RunningBroker, began: number, clientId: string)
       return client
     } catch (error) {
       if (performance.now() - began > timeoutMs || !broker.running()) {
-        throw new Error(`The broker does not accept clients. It said:\n${broker.output()}`, { cause: error })
+        throw new Error(`The broker does not accept clients. Its output:\n${broker.output()}`, { cause: error })
       }
       await new Promise((resolve) => setTimeout(resolve, retryMs))
     }

@@ -11,14 +11,14 @@ import { type Measured, type Progress, type Result, type Spec, sharingScenarios 
 import { measureStart } from './start.ts'
 
 export interface Line extends Progress {
-  /** Of one core, since the line before; null when no pid is known. */
+  /** The broker's CPU use since the previous line, in percent of one core. Null if its pid is unknown. */
   brokerCpuPercent: number | null
   rssMib: number | null
 }
 
 const generator = fileURLToPath(new URL('./generator/main.js', import.meta.url))
 const rssEveryMs = 200
-/** For connecting, draining and the phases that no `--seconds` bounds. */
+/** Extra time allowed for connecting, draining and other phases that `--seconds` does not limit. */
 const spareMs = 120_000
 
 export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line: Line) => void): Promise<Result> {
@@ -47,7 +47,7 @@ export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line:
   }
 }
 
-/** Runs the load generator against a broker that is there. */
+/** Runs the load generator against a running broker. */
 export function generate(
   { target }: Pick<Broker, 'target'>,
   spec: Spec,
@@ -58,7 +58,7 @@ export function generate(
     ipc: true,
     yields,
   })
-  // What is queued in the end of `long` takes its time too.
+  // `long` needs extra time to drain its queues at the end.
   const limit = spareMs + (spec.warmup + spec.seconds * (spec.scenario === 'long' ? 3 : 1)) * 1000
   return new Promise<Measured>((resolve, reject) => {
     const fail = (why: string) => reject(new Error(`Run "${spec.scenario}" failed: ${why}`))
@@ -87,7 +87,7 @@ function usageReader(pid: number): () => Pick<Line, 'brokerCpuPercent' | 'rssMib
   }
 }
 
-/** Samples the resident set: what it was before, is now, and was at most. */
+/** Samples the resident memory, to report it before the run, after it, and at its peak. */
 function watchMemory(pid: number): { timer: NodeJS.Timeout; figures(): Result['rssMib'] } {
   const before = pid === 0 ? null : rssMib(pid)
   let peak = before ?? 0

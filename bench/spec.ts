@@ -1,6 +1,6 @@
 /**
- * What one benchmark run is (the spec), what it reports (the result), and the defaults of every scenario.
- * Specs and results cross a process boundary as JSON: plain data only.
+ * The description of a benchmark run (the spec), its result, and each scenario's defaults. Specs and results are sent
+ * between processes as JSON, so they must be plain data.
  */
 export const trafficScenarios = [
   'pairs',
@@ -26,7 +26,9 @@ export const scenarioNames = [
 ] as const
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
-/** Where disk and processor work at once: the broker has both cores, and the generator sleeps where it has nothing to do. */
+/**
+ * Scenarios that need disk and CPU concurrently. The broker gets both cores, and the generator sleeps when it is idle.
+ */
 export const sharingScenarios: readonly (typeof scenarioNames)[number][] = ['offline-acks', 'offline-fan-out', 'long']
 
 export type TrafficScenario = (typeof trafficScenarios)[number]
@@ -44,17 +46,17 @@ export interface Spec {
   payload: number
   /** Pairs, subscribers (fan-out), publishers (fan-in, shared, retained, offline-acks, long) or clients (idle). */
   connections: number
-  /** Messages of one publisher not yet received by its subscriber; connects under way in `connect` and `idle`. */
+  /** Maximum messages in flight per publisher, or concurrent connects in `connect` and `idle`. */
   inFlight: number
-  /** Messages a second of all publishers together on a fixed schedule (open loop); 0 means closed loop. */
+  /** Total messages per second, on a fixed schedule (open loop). 0 means a closed loop. */
   rate: number
-  /** Messages that a publisher sends at once, in the open loop. */
+  /** Messages per burst, in an open loop. */
   burst: number
   /** Length of the measured window. */
   seconds: number
   /** Time under load before the window opens. */
   warmup: number
-  /** Each message written to the socket by itself, so that there is nothing to batch. */
+  /** Write each message to the socket separately, so that the broker cannot batch them. */
   onePerSegment: boolean
   /** Members of the shared group. */
   group: number
@@ -62,27 +64,28 @@ export interface Spec {
   filters: number
   /** Messages per subscriber in `persistent-offline`, retained in `retained` and `restart`, publishes in `offline-fan-out`. */
   messages: number
-  /** Absent persistent sessions in `offline-acks`, `offline-fan-out`, `long` and `restart`. */
+  /** Offline persistent sessions in `offline-acks`, `offline-fan-out`, `long` and `restart`. */
   sessions: number
-  /** Bytes of payload in queues at which the sessions of `long` come back. */
+  /** Queued payload bytes at which the sessions of `long` reconnect. */
   queueBytes: number
   /** CONNECT carries a will (`connect`, `idle`). */
   will: boolean
-  /** Clients come with TLS. */
+  /** Connect with TLS. */
   tls: boolean
-  /** Which nodes of a cluster clients go to. */
+  /** How clients are distributed over the nodes of a cluster. */
   placing: Placing
-  /** Of FlockMQ; empty: its default one. */
+  /** The FlockMQ tenant of the clients. Empty means the default tenant. */
   tenant: string
 }
 
 /**
- * `one`: all to the first node. `across`: publishers to the first, subscribers to the second. `spread`: to all, a publisher
- * and its own subscriber to different ones. `survivors`: to all but the last.
+ * How clients are placed on nodes. `one`: all on the first. `across`: publishers on the first and subscribers on the
+ * second. `spread`: on all, with each publisher and its subscriber on different nodes. `survivors`: on all but the
+ * last.
  */
 export type Placing = 'one' | 'across' | 'spread' | 'survivors'
 
-/** The node that a client goes to. */
+/** Returns the index of the node that a client connects to. */
 export function placeOf(placing: Placing, role: 'publisher' | 'subscriber', i: number, nodes: number): number {
   if (placing === 'one') return 0
   if (placing === 'across') return role === 'publisher' ? 0 : 1 % nodes
@@ -100,7 +103,7 @@ export interface Target {
   apiPort: number
   /** Where the broker keeps its data; null when unknown. */
   folder: string | null
-  /** That port is one with TLS. Default false. */
+  /** True if `port` uses TLS. Default false. */
   tls?: boolean
   /** The other nodes of its cluster. */
   others?: readonly Target[]
@@ -118,11 +121,11 @@ export interface Latency {
 export interface Measured {
   /** Messages received inside the window; connects in `connect`, `idle` and `start`. */
   received: number
-  /** Length of the window as it was, in seconds. */
+  /** Actual length of the window, in seconds. */
   seconds: number
   receivedPerSecond: number
   latency: Latency | null
-  /** Over the whole run, warm-up and drain included. */
+  /** Messages sent in the whole run, including warm-up and drain. The next three counts cover the same period. */
   sent: number
   lost: number
   duplicated: number
@@ -132,9 +135,9 @@ export interface Measured {
   /** Share of one core used inside the window, in percent. A generator near 100 is the bottleneck. */
   brokerCpuPercent: number | null
   generatorCpuPercent: number
-  /** Figures of one scenario only, by name with unit. */
+  /** Scenario-specific results. Each name includes its unit. */
   extra: Record<string, number>
-  /** How figures went over time, where a scenario tells: one row a minute or less. */
+  /** Results over time, for scenarios that report them, with at most one row per minute. */
   series?: Record<string, number>[]
 }
 
@@ -150,7 +153,7 @@ export interface Progress {
   at: number
   receivedPerSecond: number
   sentPerSecond: number
-  /** Figures of one scenario only, by name with unit. */
+  /** Scenario-specific values. Each name includes its unit. */
   more?: Record<string, number>
 }
 
@@ -203,12 +206,14 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
   flood: { seconds: 60 },
 }
 
-/** One message per segment: a window of one, so a broker with nothing to batch; pairs become 500. */
+/** The defaults for one message per TCP segment: one message in flight, and 500 connections for `pairs`. */
 function unbatched(scenario: ScenarioName): Partial<Spec> {
   return scenario === 'pairs' ? { connections: 500, inFlight: 1 } : { inFlight: 1 }
 }
 
-/** Defaults of a scenario, then those of one-per-segment, then what the caller gave. */
+/**
+ * Builds a spec from the scenario's defaults, the one-per-segment defaults and the given values, in rising precedence.
+ */
 export function completeSpec(scenario: ScenarioName, given: Partial<Spec> = {}): Spec {
   return { ...common, ...special[scenario], ...(given.onePerSegment ? unbatched(scenario) : {}), ...given, scenario }
 }

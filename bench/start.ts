@@ -63,7 +63,7 @@ async function connected(broker: Awaited<ReturnType<typeof launch>>, began: numb
       return client
     } catch (error) {
       if (performance.now() - began > timeoutMs || !broker.running()) {
-        throw new Error(`The broker does not accept clients. It said:\n${broker.output()}`, { cause: error })
+        throw new Error(`The broker does not accept clients. Its output:\n${broker.output()}`, { cause: error })
       }
       await new Promise((resolve) => setTimeout(resolve, retryMs))
     }

@@ -1,4 +1,4 @@
-/** `api-publish`: messages published over HTTP, on connections that stay open, one request each at a time. */
+/** The `api-publish` benchmark: publishes over HTTP on keep-alive connections, each with one request in flight. */
 import { connect, type Socket } from 'node:net'
 import type { Command } from 'commander'
 import { startBroker } from '../brokers/index.ts'
@@ -10,11 +10,11 @@ import type { Target } from '../spec.ts'
 
 interface Load {
   connections: number
-  /** Messages of one request. */
+  /** Messages per request. */
   batch: number
   qos: number
   payload: number
-  /** Absent persistent sessions that each message is stored for. */
+  /** Number of offline persistent sessions that each message is queued for. */
   sessions: number
   seconds: number
   warmup: number
@@ -27,15 +27,15 @@ export function apiCommands(program: Command): void {
   const number = (text: string) => Number(text)
   program
     .command('api-publish')
-    .description('messages published over HTTP')
-    .option('--connections <n>', 'each with one request under way', number, 64)
-    .option('--batch <n>', 'messages in a request', number, 1)
+    .description('measure publishing through the HTTP API')
+    .option('--connections <n>', 'HTTP connections, each with one request in flight', number, 64)
+    .option('--batch <n>', 'messages per request', number, 1)
     .option('--qos <n>', 'QoS', number, 1)
-    .option('--payload <bytes>', 'bytes of payload', number, 64)
-    .option('--sessions <n>', 'absent persistent sessions that each message is stored for', number, 0)
-    .option('--seconds <n>', 'measured window', number, 5)
-    .option('--warmup <n>', 'seconds under load before it', number, 2)
-    .option('--set <key=value>', 'setting of FlockMQ, may be repeated', (value, all: string[]) => [...all, value], [])
+    .option('--payload <bytes>', 'payload size', number, 64)
+    .option('--sessions <n>', 'offline persistent sessions that each message is queued for', number, 0)
+    .option('--seconds <n>', 'duration of the measurement', number, 5)
+    .option('--warmup <n>', 'seconds of load before the measurement', number, 2)
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', (value, all: string[]) => [...all, value], [])
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
 }
 
@@ -46,14 +46,14 @@ async function measure(load: Load): Promise<string> {
     allCores: load.sessions > 0,
   })
   try {
-    await leaveSessions(broker.target, load.sessions)
+    await createOfflineSessions(broker.target, load.sessions)
     return await publishFor(broker.target, load)
   } finally {
     await broker.stop()
   }
 }
 
-async function leaveSessions({ host, port }: Target, sessions: number): Promise<void> {
+async function createOfflineSessions({ host, port }: Target, sessions: number): Promise<void> {
   for (let i = 0; i < sessions; i++) {
     const link = new Link({ host, port, version: 5, clientId: `s${i}`, clean: false, sessionExpirySeconds: 3600 })
     await link.open()
@@ -65,7 +65,7 @@ async function leaveSessions({ host, port }: Target, sessions: number): Promise<
 async function publishFor({ apiPort, pid }: Target, load: Load): Promise<string> {
   const latency = new LatencyRecorder()
   const request = requestOf(load)
-  const callers = Array.from({ length: load.connections }, () => new Caller(apiPort, request, latency))
+  const callers = Array.from({ length: load.connections }, () => new HttpConnection(apiPort, request, latency))
   const answered = () => callers.reduce((sum, caller) => sum + caller.answered, 0)
   await sleep(load.warmup)
   latency.reset()
@@ -80,7 +80,7 @@ async function publishFor({ apiPort, pid }: Target, load: Load): Promise<string>
   return [
     `${count(messages / seconds)} messages/s, ${figure(cpu / messages)} us CPU a message`,
     `broker ${figure(cpu / seconds / 1e4)} % of a core, generator ${figure((own.user + own.system) / seconds / 1e4)} %`,
-    `answer p50 ${figure(p50 / 1000)} ms, p99 ${figure(p99 / 1000)} ms`,
+    `response p50 ${figure(p50 / 1000)} ms, p99 ${figure(p99 / 1000)} ms`,
   ].join('\n')
 }
 
@@ -94,8 +94,8 @@ function requestOf({ batch, qos, payload }: Load): Buffer {
 
 const sleep = (seconds: number) => new Promise((resolve) => setTimeout(resolve, seconds * 1000))
 
-/** One connection: the next request leaves when the answer to the last one is complete. */
-class Caller {
+/** One HTTP connection. It sends the next request when the previous response is complete. */
+class HttpConnection {
   answered = 0
   readonly #socket: Socket
   readonly #request: Buffer
@@ -128,7 +128,8 @@ class Caller {
     if (body < 4) return
     const length = Number(/content-length: (\d+)/i.exec(this.#text)?.[1])
     if (this.#text.length < body + length) return
-    if (!this.#text.startsWith('HTTP/1.1 200')) throw new Error(`The broker refuses: ${this.#text}`)
+    if (!this.#text.startsWith('The broker rejected the request: ${this.#text}'))
+      throw new Error(`The broker refuses: ${this.#text}`)
     this.#text = ''
     this.answered++
     this.#latency.record(this.#sentAt, clockMicros())

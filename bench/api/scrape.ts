@@ -1,4 +1,7 @@
-/** `api-metrics`: scrapes of one node with many tenants, and what messages notice of them. */
+/**
+ * The `api-metrics` benchmark: the time to scrape a node with many tenants, and the effect of scrapes on message
+ * latency.
+ */
 
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
@@ -14,23 +17,23 @@ import type { Latency, Target } from '../spec.ts'
 interface Load {
   tenants: number
   seconds: number
-  /** Between two scrapes, ms. */
+  /** Interval between scrapes, in ms. */
   every: number
   set: string[]
 }
 
-/** The longest that a scrape is to take, ms. */
+/** Target for the slowest scrape. */
 const goalMs = 200
-const underWay = 32
+const concurrency = 32
 
 export function scrapeCommand(program: Command): void {
   program
     .command('api-metrics')
-    .description('scrapes of a node with many tenants, and the latency of messages meanwhile')
-    .option('--tenants <n>', 'each with a client that has published and received', Number, 1_000)
-    .option('--seconds <n>', 'to warm up, without scrapes, and then with them', Number, 8)
-    .option('--every <ms>', 'between two scrapes', Number, 250)
-    .option('--set <key=value>', 'setting of FlockMQ, may be repeated', (value, all: string[]) => [...all, value], [])
+    .description('measure scrapes of a node with many tenants, and their effect on message latency')
+    .option('--tenants <n>', 'tenants, each with one client that has published and received', Number, 1_000)
+    .option('--seconds <n>', 'duration of each phase: warm-up, without scrapes, with scrapes', Number, 8)
+    .option('--every <ms>', 'interval between scrapes', Number, 250)
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', (value, all: string[]) => [...all, value], [])
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
 }
 
@@ -63,7 +66,7 @@ async function measure(load: Load): Promise<string> {
   }
 }
 
-/** A client of each tenant, which has sent itself a message of each QoS. */
+/** Connects one client per tenant. Each sends itself a message at every QoS. */
 async function fill({ host, port }: Target, tenants: number, clients: MqttClient[]): Promise<void> {
   let next = 0
   const worker = async () => {
@@ -74,7 +77,7 @@ async function fill({ host, port }: Target, tenants: number, clients: MqttClient
       for (const qos of [0, 1, 2] as const) await client.publishAsync('bench/own', 'x', { qos })
     }
   }
-  await Promise.all(Array.from({ length: underWay }, worker))
+  await Promise.all(Array.from({ length: concurrency }, worker))
 }
 
 /** Scrapes `every` ms apart until `until` has settled. */

@@ -1,4 +1,4 @@
-/** `api-sessions`: what operators ask over HTTP, of three nodes with very many sessions. */
+/** The `api-sessions` benchmark: latency of session queries over HTTP, on three nodes with many sessions. */
 
 import type { Command } from 'commander'
 import { keepAwake } from '../brokers/child.ts'
@@ -11,15 +11,15 @@ import { figure, table } from '../report.ts'
 
 interface Load {
   sessions: number
-  /** Of them, clients that are connected, and whose sessions end with their connections. */
+  /** How many of the sessions are connected. These are clean sessions, and the rest are persistent and offline. */
   online: number
   fillSeconds: number
   rounds: number
   set: string[]
 }
 
-/** Answers that operators wait for, and the longest that they are to wait, ms. */
-const questions = [
+/** The queries to measure, each with its p99 target. */
+const queries = [
   { name: 'page of 100', goalMs: 50, path: (client: string) => `/sessions?limit=100&after=${client}` },
   { name: 'page of 100 online', goalMs: 50, path: (client: string) => `/sessions?state=online&after=${client}` },
   { name: 'page of 100 offline', goalMs: 50, path: (client: string) => `/sessions?state=offline&after=${client}` },
@@ -28,22 +28,25 @@ const questions = [
   { name: 'explain', goalMs: 10, path: (_: string, topic: string) => `/explain?topic=${topic}` },
 ]
 
-const underWay = 128
-/** One client of so many subscribes, and as many share a topic: connected ones, and stored ones. */
+const concurrency = 128
+/** Every `step`-th client subscribes, and `sharing` subscribers have the same topic. */
 const step = 100
 const sharing = 10
-/** Loopback has 28,000 ports per source address, and a closed one rests for a minute. */
+/**
+ * Spreads connections over source addresses, because each has only 28,000 ports and a closed port stays in TIME_WAIT
+ * for a minute.
+ */
 const sourceAddresses = 200
 
 export function sessionsCommand(program: Command): void {
   program
     .command('api-sessions')
-    .description('pages, searches and explanations over HTTP, of three nodes with many sessions')
-    .option('--sessions <n>', 'in all', Number, 100_000)
-    .option('--online <n>', 'of them connected', Number, 15_000)
-    .option('--fill-seconds <n>', 'ask with as many as there are by then', Number, 300)
-    .option('--rounds <n>', 'requests of each kind, one after the other', Number, 300)
-    .option('--set <key=value>', 'setting of FlockMQ, may be repeated', (value, all: string[]) => [...all, value], [])
+    .description('measure session lists, lookups and explain over HTTP, on three nodes with many sessions')
+    .option('--sessions <n>', 'total sessions', Number, 100_000)
+    .option('--online <n>', 'how many of the sessions are connected', Number, 15_000)
+    .option('--fill-seconds <n>', 'time limit for creating the sessions', Number, 300)
+    .option('--rounds <n>', 'sequential requests per query', Number, 300)
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', (value, all: string[]) => [...all, value], [])
     .action(async (load: Load) => void process.stdout.write(`${await measure(load)}\n`))
 }
 
@@ -55,20 +58,20 @@ async function measure(load: Load): Promise<string> {
     const sessions = await fill(flock, load)
     process.stderr.write(`${sessions} sessions after ${figure((performance.now() - began) / 1000)} s\n`)
     const rows: string[][] = []
-    for (const question of questions) {
-      const { p50, p99 } = await ask(flock, { sessions, rounds: load.rounds }, question.path)
-      const met = p99 <= question.goalMs * 1000 ? 'met' : 'missed'
-      rows.push([question.name, figure(p50 / 1000), figure(p99 / 1000), String(question.goalMs), met])
+    for (const query of queries) {
+      const { p50, p99 } = await measureQuery(flock, { sessions, rounds: load.rounds }, query.path)
+      const met = p99 <= query.goalMs * 1000 ? 'met' : 'missed'
+      rows.push([query.name, figure(p50 / 1000), figure(p99 / 1000), String(query.goalMs), met])
     }
     return table(['answer', 'p50 ms', 'p99 ms', 'goal ms', ''], rows)
   } finally {
-    // Who is connected learns of the end by it.
+    // Stopping the nodes closes the online clients' connections, which is not a failure.
     setOnLost(() => {})
     await Promise.all([flock.stop(), letSleep()])
   }
 }
 
-/** Clients go round the nodes. Resolves with how many there are. */
+/** Creates the sessions round-robin across the nodes, and returns how many were created. */
 async function fill(flock: Flock, { sessions, online, fillSeconds }: Load): Promise<number> {
   const endMs = performance.now() + fillSeconds * 1000
   let next = 0
@@ -85,16 +88,16 @@ async function fill(flock: Flock, { sessions, online, fillSeconds }: Load): Prom
       if (!stays) await link.close(disconnectPacket)
     }
   }
-  await Promise.all(Array.from({ length: underWay }, worker))
+  await Promise.all(Array.from({ length: concurrency }, worker))
   return next
 }
 
-/** Evenly among all. */
+/** Spreads the online sessions evenly over all indexes. */
 function isOnline(i: number, { sessions, online }: Pick<Load, 'sessions' | 'online'>): boolean {
   return Math.floor(((i + 1) * online) / sessions) > Math.floor((i * online) / sessions)
 }
 
-async function ask(
+async function measureQuery(
   flock: Flock,
   { sessions, rounds }: Pick<Load, 'sessions' | 'rounds'>,
   pathOf: (client: string, topic: string) => string,
@@ -102,7 +105,7 @@ async function ask(
   const latency = new LatencyRecorder()
   const warmup = Math.ceil(rounds / 10)
   for (let round = -warmup; round < rounds; round++) {
-    // By steps that meet all parts of the list, and all nodes.
+    // A prime stride spreads the requests over the whole list.
     const i = ((round + warmup) * 7919) % sessions
     const { host, apiPort } = flock.nodes[(round + warmup) % flock.nodes.length]!.target
     const path = pathOf(nameOf(i), topicOf(i))

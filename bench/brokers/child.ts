@@ -1,4 +1,4 @@
-/** Child processes on a core of their own, and free ports for them. */
+/** Starts child processes pinned to a core, and finds free ports for them. */
 import { type ChildProcess, type StdioOptions, spawn, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -22,23 +22,23 @@ const stopTimeoutMs = 5000
 export interface Child {
   process: ChildProcess
   pid: number
-  /** The last 8 KiB that it printed, for error messages. */
+  /** Returns the last 8 KiB of its output, for error messages. */
   output(): string
-  /** Asks it to stop, insists after 5 s; resolves when it is gone. */
+  /** Sends SIGTERM, then SIGKILL after 5 s. Resolves when the process has exited. */
   stop(): Promise<void>
 }
 
 export interface ChildOptions {
   ipc?: boolean
-  /** Gets what others leave of its core. */
+  /** Run at idle priority, using only the CPU time that other processes leave. */
   yields?: boolean
-  /** Goes before the other programs of the machine, where this one may say so: as root. */
+  /** Run at the highest priority. Takes effect only as root. */
   first?: boolean
 }
 
 /**
- * sh and taskset replace themselves by the command, so that the pid is the command's. `core` null: on all of them; without
- * taskset nothing is pinned.
+ * Starts a command on one core, or on all if `core` is null or taskset is missing. The wrappers exec the command, so
+ * the pid is the command's own.
  */
 export function startPinned(
   core: number | null,
@@ -47,7 +47,7 @@ export function startPinned(
   { ipc = false, yields = false, first = false }: ChildOptions = {},
 ): Child {
   const pin = pinned && core !== null ? ['taskset', '-c', String(core)] : []
-  // One that is only nice finishes its slice of time before one that wakes up may run.
+  // Prefer SCHED_IDLE: a process that is only niced finishes its time slice before a waking process can run.
   if (yields) pin.push(...(pinned ? ['chrt', '--idle', '0'] : ['nice', '-n', '19']))
   const isFirst = first && mayGoFirst
   if (isFirst) pin.push('nice', '-n', String(niceMin))
@@ -81,18 +81,21 @@ export function startPinned(
   return { process: child, pid: child.pid ?? 0, output: () => output, stop }
 }
 
-/** Linux may share a core between sessions first, and only then between their processes: see sched(7), "autogroup". */
+/**
+ * Raises the priority of the process's autogroup, because Linux may divide a core between sessions before it considers
+ * nice values. See sched(7).
+ */
 function raiseSession(pid: number | undefined): void {
   try {
     writeFileSync(`/proc/${pid}/autogroup`, String(niceMin))
   } catch {
-    // This kernel does not: being nice says it all.
+    // This kernel has no autogroups, so the nice value is enough.
   }
 }
 
 /**
- * Keeps the two cores from halting, with loops that give way to everything else. A virtual core that has halted waits for its host
- * when it is woken, which alone makes a p99 of several milliseconds. Without taskset nothing is done.
+ * Keeps both cores from halting by running idle-priority busy loops. A halted virtual core must wait for the hypervisor
+ * to wake it, which alone adds several milliseconds to the p99. Does nothing without taskset.
  */
 export function keepAwake(): () => Promise<unknown> {
   const loop = ['-c', `while kill -0 ${process.pid}; do :; done`]
@@ -100,7 +103,7 @@ export function keepAwake(): () => Promise<unknown> {
   return () => Promise.all(loops.map((child) => child.stop()))
 }
 
-/** A port that was free a moment ago. */
+/** Returns a port that was free a moment ago. */
 export function freePort(): Promise<number> {
   return new Promise((resolve, reject) => {
     const server = createServer()

@@ -1,11 +1,11 @@
-/** FlockMQ as users start it. Needs `npm run build` before. */
+/** Launches the built FlockMQ program, as users run it. Requires `npm run build`. */
 import { existsSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { brokerCore, freePort, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'
 
-/** The program, seen from build/dev/bench/brokers. */
+/** Path of the built program, relative to build/dev/bench/brokers. */
 const program = fileURLToPath(new URL('../../../main.js', import.meta.url))
 
 export function flockmqProgram(): string {
@@ -24,7 +24,7 @@ export async function launchFlockmq({ port, folder, set, allCores, first }: Laun
     'log.level=warn',
     ...set,
   ]
-  // As `npm start` and the command itself start it.
+  // Use the same Node flags as `npm start` and the `flockmq` command.
   const args = [
     ...NODE_FLAGS,
     flockmqProgram(),

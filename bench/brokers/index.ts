@@ -1,4 +1,4 @@
-/** The brokers under test: each is started on a free port with a data folder of its own, and stopped after the run. */
+/** Starts the broker under test on a free port with its own data directory, and stops it after the run. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -12,18 +12,18 @@ import { launchAedes, launchCeiling } from './peer.ts'
 export interface BrokerOptions {
   name: BrokerName
   host: string
-  /** Of an external broker. */
+  /** MQTT port of an external broker. `pid` is its process id. */
   port: number
   pid: number
   /** HTTP port of an external FlockMQ; 0 when it has none. */
   apiPort: number
-  /** `--set` of FlockMQ. */
+  /** `--set` arguments for FlockMQ. */
   set: string[]
-  /** Further lines of mosquitto.conf. */
+  /** Extra lines for mosquitto.conf. */
   mosquittoConf: string[]
-  /** FlockMQ on all cores, not on one. Default false. */
+  /** Run FlockMQ on all cores instead of one. Default false. */
   allCores?: boolean
-  /** FlockMQ goes before the other programs of the machine. Default false. */
+  /** Run FlockMQ at the highest priority. Default false. */
   first?: boolean
 }
 
@@ -38,7 +38,7 @@ export interface Launch {
 
 export interface Launched {
   child: Child
-  /** Where /metrics is; 0 without. */
+  /** The port that serves /metrics, or 0 if there is none. */
   apiPort: number
 }
 
@@ -65,10 +65,10 @@ process.once('exit', () => {
 })
 const listenTimeoutMs = 15_000
 
-/** Why the broker cannot run the spec; null when it can. */
+/** Returns why the broker cannot run the spec, or null if it can. */
 export function unsupported(name: BrokerName, spec: Spec): string | null {
   if (spec.tls && (!['flockmq', 'external'].includes(name) || ['start', 'restart'].includes(spec.scenario))) {
-    return 'TLS is for FlockMQ or an external broker, while it runs'
+    return 'TLS needs FlockMQ or an external broker, and is not supported by start and restart'
   }
   if (name === 'aedes' && spec.scenario === 'shared') return 'aedes has no shared subscriptions'
   if (name === 'aedes' && spec.version === 5) return 'aedes does not speak MQTT 5.0'
@@ -81,7 +81,7 @@ export function unsupported(name: BrokerName, spec: Spec): string | null {
   return null
 }
 
-/** Starts the broker without waiting for it. A folder that is given is kept when it stops. */
+/** Starts the broker without waiting for it to listen. If a data directory is given, it is not removed on stop. */
 export async function launch(options: BrokerOptions, kept?: string): Promise<RunningBroker> {
   const launcher = launchers[options.name]
   if (!launcher) {
@@ -102,7 +102,7 @@ export async function launch(options: BrokerOptions, kept?: string): Promise<Run
   return { target, stop, output: child.output, running }
 }
 
-/** Removed when this process ends, at the latest. */
+/** Creates a temporary directory, which is removed at exit if not before. */
 export function temporaryFolder(name: string): string {
   const folder = mkdtempSync(join(tmpdir(), `bench-${name}-`))
   folders.add(folder)
@@ -114,7 +114,7 @@ export function removeFolder(folder: string): void {
   folders.delete(folder)
 }
 
-/** Starts the broker and waits until it listens, for HTTP too where it has that. */
+/** Starts the broker and waits until its MQTT port, and its HTTP port if it has one, accept connections. */
 export async function startBroker(options: BrokerOptions): Promise<Broker> {
   const broker = await launch(options)
   const deadline = performance.now() + listenTimeoutMs
@@ -125,7 +125,7 @@ export async function startBroker(options: BrokerOptions): Promise<Broker> {
       continue
     }
     await broker.stop()
-    throw new Error(`Cannot start broker "${options.name}": it does not listen. It said:\n${broker.output()}`)
+    throw new Error(`Cannot start broker "${options.name}": it is not listening. Its output:\n${broker.output()}`)
   }
   return broker
 }

@@ -1,4 +1,4 @@
-/** Debian's mosquitto with every limit lifted, nothing on disk and nothing logged. */
+/** Launches Debian's mosquitto without limits, persistence or logging. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { brokerCore, startPinned } from './child.ts'
@@ -17,7 +17,7 @@ export async function launchMosquitto({ port, folder, mosquittoConf }: Launch): 
     'log_type none',
     ...(mosquittoConf.some((line) => line.startsWith('set_tcp_nodelay')) ? [] : ['set_tcp_nodelay true']),
     ...mosquittoConf,
-    // As root it would change to a user that cannot read the folder.
+    // When started as root, mosquitto would switch to a user that cannot read the directory.
     ...(process.getuid?.() === 0 ? ['user root'] : []),
   ]
   writeFileSync(file, `${lines.join('\n')}\n`)

@@ -1,4 +1,4 @@
-/** Brokers that are a script of ours under peers/. */
+/** Launches the brokers that are scripts in bench/peers. */
 import { fileURLToPath } from 'node:url'
 import { brokerCore, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'

@@ -1,10 +1,10 @@
-/** A listener with TLS for FlockMQ, and the processes that it starts for it. */
+/** Configures a TLS listener for FlockMQ, and schedules its TLS offload processes. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { childrenOf } from '../proc.ts'
 import { freePort } from './child.ts'
 import { temporaryFolder } from './index.ts'
 
-/** With a key of P-256, made by openssl. `set`: its settings. */
+/** Creates a P-256 certificate with openssl. Returns the listener's port and its `--set` arguments. */
 export async function tlsListener(): Promise<{ port: number; set: string[] }> {
   const port = await freePort()
   const folder = temporaryFolder('tls')
@@ -16,8 +16,8 @@ export async function tlsListener(): Promise<{ port: number; set: string[] }> {
 }
 
 /**
- * Its TLS processes get what the broker leaves of its core. That stands in for the core of their own which they find on a larger
- * machine: here the other one is the clients'.
+ * Moves the broker's TLS processes to idle priority. This approximates a larger machine, where they would have their
+ * own core. Here the second core is used by the load generator.
  */
 export function yieldTlsProcesses(pid: number): void {
   for (const child of childrenOf(pid)) spawnSync('chrt', ['--all-tasks', '--idle', '--pid', '0', String(child)])

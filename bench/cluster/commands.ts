@@ -22,7 +22,7 @@ interface Given {
 }
 
 const log = (line: string) => process.stderr.write(`${line}\n`)
-/** Of `kill`: the load is at its rate by then. */
+/** When the `kill` scenario kills a node. The load has reached its full rate by then. */
 const KILL_AFTER_SECONDS = 8
 
 interface Scenario {
@@ -33,7 +33,7 @@ interface Scenario {
   kill?: boolean
 }
 
-/** With the goals' loads, each on three ranges a service that different nodes lead. */
+/** The cluster scenarios. By default, each service has three ranges with different leaders. */
 const scenarios: Scenario[] = [
   {
     ...{ name: 'pairs', about: 'publishers on one node, their subscribers on another', scenario: 'pairs' },
@@ -44,13 +44,17 @@ const scenarios: Scenario[] = [
     defaults: { placing: 'spread', connections: 300, warmup: 3 },
   },
   {
-    ...{ name: 'offline-acks', about: 'QoS 1 to absent persistent sessions on three disks', scenario: 'offline-acks' },
+    ...{
+      name: 'offline-acks',
+      about: 'QoS 1 to offline persistent sessions, replicated to three nodes',
+      scenario: 'offline-acks',
+    },
     defaults: { placing: 'spread', payload: 256 },
   },
   {
     ...{
       name: 'latency',
-      about: 'publishers on one node, their subscribers on another, on a schedule',
+      about: 'publishers on one node and their subscribers on another, at a fixed rate',
       scenario: 'latency',
     },
     defaults: { placing: 'across', rate: 2_000, warmup: 3 },
@@ -58,39 +62,43 @@ const scenarios: Scenario[] = [
   {
     ...{
       name: 'kill',
-      about: 'offline-acks at 5,000/s on all nodes but the last, which is killed',
+      about: 'offline-acks at 5,000/s on all nodes but the last, which is killed during the run',
       scenario: 'offline-acks',
     },
     ...{ defaults: { placing: 'survivors', rate: 5_000, seconds: 10 }, kill: true },
   },
   {
-    ...{ name: 'flood', about: 'pairs that saturate nodes for minutes: elections and suspicions', scenario: 'pairs' },
+    ...{
+      name: 'flood',
+      about: 'saturate the nodes for minutes, and count elections and suspicions',
+      scenario: 'pairs',
+    },
     defaults: { placing: 'spread', seconds: 300 },
   },
 ]
 
 /** Adds `cluster` to the command line. */
 export function clusterCommands(parent: Command): void {
-  const cluster = parent.command('cluster').description('nodes of one cluster, clients on several of them')
+  const cluster = parent.command('cluster').description('benchmark a local cluster with clients on several nodes')
   for (const each of scenarios) {
     common(cluster.command(each.name).description(each.about))
       .addOption(new Option('--qos <n>', 'QoS').choices(['0', '1', '2']).argParser(Number))
-      .option('--rate <n>', 'messages a second in all; 0 for closed loop', number)
+      .option('--rate <n>', 'total messages per second; 0 for a closed loop', number)
       .option('--connections <n>', 'pairs, subscribers or publishers', number)
-      .option('--in-flight <n>', 'unreceived messages of one publisher', number)
-      .option('--payload <bytes>', 'bytes of payload', number)
-      .option('--sessions <n>', 'absent sessions', number)
-      .option('--seconds <n>', 'measured window', number)
-      .option('--warmup <n>', 'seconds under load before it', number)
-      .option('--no-spread', 'one range a service, wherever it is led')
+      .option('--in-flight <n>', 'maximum messages in flight per publisher', number)
+      .option('--payload <bytes>', 'payload size', number)
+      .option('--sessions <n>', 'offline sessions', number)
+      .option('--seconds <n>', 'duration of the measurement', number)
+      .option('--warmup <n>', 'seconds of load before the measurement', number)
+      .option('--no-spread', 'keep one range per service instead of splitting and spreading the leaders')
       .action(async (given: Given) => await run(each, given))
   }
-  common(cluster.command('start').description('from the start of the processes until all are ready'))
+  common(cluster.command('start').description('measure the time from process start until all nodes are ready'))
     .option('--rounds <n>', 'starts', number, 3)
     .action(async (given: Given) => {
       for (let i = 0; i < given.rounds; i++) show(await start(flockOf(given)))
     })
-  common(cluster.command('subscriptions').description('very many subscribers of one filter on all nodes'))
+  common(cluster.command('subscriptions').description('measure many subscribers of one filter across all nodes'))
     .option('--count <n>', 'subscribers', number, 100_000)
     .action(async (given: Given) => show(await subscriptions({ ...flockOf(given), count: given.count }, log)))
 }
@@ -116,9 +124,9 @@ async function run({ name, scenario, defaults, kill = false }: Scenario, given: 
 function common(command: Command): Command {
   return command
     .option('--nodes <n>', 'processes', number, 3)
-    .option('--set <key=value>', 'setting of all nodes, may be repeated', (value, all: string[]) => [...all, value], [])
-    .option('--cpu-prof <folder>', 'writes a CPU profile of each process')
-    .option('--quiet', 'no progress lines')
+    .option('--set <key=value>', 'setting for all nodes (repeatable)', (value, all: string[]) => [...all, value], [])
+    .option('--cpu-prof <folder>', 'write a CPU profile of each process to this directory')
+    .option('--quiet', 'do not print progress')
 }
 
 function flockOf({ nodes, set, cpuProf }: Given) {
@@ -131,6 +139,6 @@ function show(figures: Record<string, number>): void {
 
 function number(text: string): number {
   const value = Number(text)
-  if (text.trim() === '' || !(value >= 0)) throw new InvalidArgumentError('Must be a number from 0 on.')
+  if (text.trim() === '' || !(value >= 0)) throw new InvalidArgumentError('Must be a non-negative number.')
   return value
 }

@@ -1,4 +1,4 @@
-/** Nodes of one cluster, as users start them, on this machine. */
+/** Runs a cluster of real FlockMQ processes on this machine. */
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
@@ -9,9 +9,9 @@ import { until } from './until.ts'
 
 export interface FlockOptions {
   nodes: number
-  /** `--set` of all nodes. */
+  /** `--set` arguments for all nodes. */
   set: readonly string[]
-  /** Of node. */
+  /** Extra command-line options for Node.js. */
   nodeOptions: readonly string[]
 }
 
@@ -23,25 +23,25 @@ export interface FlockNode {
 
 export class Flock {
   readonly nodes: FlockNode[] = []
-  /** From the start of the first process until all are ready, ms. */
+  /** Time from starting the first process until all nodes were ready. */
   readyMs = 0
-  /** Until every range has all its voters, ms. */
+  /** Time from starting the first process until every range had all its voters. */
   replicatedMs = 0
 
-  /** All are started at once; the first one is the seed. */
+  /** Starts all nodes concurrently, with the first as the seed. */
   static async start(options: FlockOptions): Promise<Flock> {
     const flock = new Flock()
     try {
       await flock.#start(options)
       return flock
     } catch (error) {
-      const said = flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')
+      const output = flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')
       await flock.stop()
-      throw new Error(`The nodes do not get ready. They said:\n${said}`, { cause: error })
+      throw new Error(`The nodes did not become ready. Their output:\n${output}`, { cause: error })
     }
   }
 
-  /** As the generator sees it. */
+  /** The cluster's addresses, in the form that the load generator takes. */
   get target(): Target {
     const [first, ...others] = this.nodes.map(({ target }) => target)
     return { ...first!, others }
@@ -60,7 +60,9 @@ export class Flock {
     node.child.process.kill('SIGKILL')
   }
 
-  /** Every service has this many ranges, led by different nodes; sessions named `${run}s0`, ... share those of inbox. */
+  /**
+   * Splits each service into three ranges with different leaders, at keys that divide this run's client ids and topics.
+   */
   async spread(run: string): Promise<void> {
     const cuts = { clientIds: [`${run}s16`, `${run}s24`], topics: [`bench/${run}/000085`, `bench/${run}/000170`] }
     await this.ranges.spread(
@@ -74,14 +76,14 @@ export class Flock {
     return new Ranges(`http://${host}:${apiPort}`)
   }
 
-  /** The sum over running nodes of a figure, and of those of its labels that hold `labels`. */
+  /** Returns a metric summed over the nodes, counting only the series whose labels contain `labels`. */
   async metric(name: string, labels = '', nodes = this.running): Promise<number> {
     const pages = await Promise.all(nodes.map((node) => this.#text(node, '/metrics')))
     let sum = 0
     for (const page of pages) {
       for (const line of page.split('\n')) {
-        const isIt = line.startsWith(`${name}{`) || line.startsWith(`${name} `)
-        if (isIt && line.includes(labels)) sum += Number(line.split(' ').at(-1))
+        const matchesName = line.startsWith(`${name}{`) || line.startsWith(`${name} `)
+        if (matchesName && line.includes(labels)) sum += Number(line.split(' ').at(-1))
       }
     }
     return sum
@@ -130,7 +132,7 @@ async function launch(
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `127.0.0.1:${seed}`]),
   ]
-  // All nodes have both cores.
+  // Do not pin the nodes, so that all of them can use both cores.
   const child = startPinned(null, process.execPath, args)
   return { name, child, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, folder } }
 }

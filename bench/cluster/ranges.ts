@@ -1,18 +1,18 @@
-/** The ranges of a cluster as an operator sees and places them, over HTTP. */
+/** Lists, splits and transfers a cluster's ranges through the HTTP API. */
 import { until } from './until.ts'
 
 export interface Range {
   id: string
   service: string
-  /** Keys in hexadecimal; empty or null: open. */
+  /** The boundary keys in hexadecimal. Empty or null means unbounded. */
   start: string | null
   end: string | null
   voters: number
-  /** Of the node that leads; null: nobody is known to. */
+  /** Name of the leader's node, or null if it is unknown. */
   leader: string | null
 }
 
-/** Where ranges of the default tenant begin: sessions by client id, routes by filter, retained messages by topic. */
+/** Split points within the default tenant: client ids for inbox, and topics for dist and retain. */
 export interface Cuts {
   clientIds: readonly string[]
   topics: readonly string[]
@@ -24,7 +24,7 @@ export class Ranges {
   readonly #url: string
   readonly #headers: Record<string, string>
 
-  /** @param api of any node, as `http://host:port` */
+  /** @param api the API URL of any node, as `http://host:port` */
   constructor(api: string, token?: string) {
     this.#url = `${api}/api/v1/ranges`
     this.#headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
@@ -41,7 +41,7 @@ export class Ranges {
     }))
   }
 
-  /** Cuts every service, and has the nodes lead its ranges in turn. */
+  /** Splits every service, and assigns the leaders of its ranges to the nodes round-robin. */
   async spread({ clientIds, topics }: Cuts, nodes: readonly string[]): Promise<void> {
     for (const clientId of clientIds) await this.#split('inbox', `default\0${clientId}\0`)
     for (const topic of topics) {

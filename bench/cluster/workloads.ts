@@ -1,4 +1,4 @@
-/** What is measured of a cluster: the scenarios of one broker with clients on several nodes, and what only a cluster has. */
+/** The cluster benchmarks: single-broker scenarios with clients on several nodes, and scenarios that need a cluster. */
 import { randomBytes } from 'node:crypto'
 import { encodePublish } from '../generator/codec.ts'
 import { Link, setOnLost } from '../generator/link.ts'
@@ -12,22 +12,22 @@ export type OnLine = (line: Line) => void
 
 export interface LoadOptions extends FlockOptions {
   spec: Spec
-  /** At least three ranges a service, led by different nodes. */
+  /** Split each service into three ranges with different leaders. */
   spread: boolean
-  /** After so many seconds of the load, counted from its begin, the last node is killed; null: it is not. */
+  /** Kill the last node this long after the load starts. Null kills none. */
   killAfterSeconds: number | null
 }
 
-/** One scenario; what elections, suspicions and links say of it beside. */
-export async function load(options: LoadOptions, onLine: OnLine, say: (line: string) => void): Promise<Result> {
+/** Runs one scenario, and also reports the elections, suspicions and forwarded messages during it. */
+export async function load(options: LoadOptions, onLine: OnLine, log: (line: string) => void): Promise<Result> {
   const { spec, spread, killAfterSeconds } = options
   const flock = await Flock.start(options)
   try {
     const run = randomBytes(3).toString('hex')
     if (spread) await flock.spread(run)
-    say(`ready: ${(await flock.ranges.list()).map(({ id, leader }) => `${id} ${leader}`).join(', ')}`)
+    log(`ready: ${(await flock.ranges.list()).map(({ id, leader }) => `${id} ${leader}`).join(', ')}`)
     const staying = killAfterSeconds === null ? flock.nodes : flock.nodes.slice(0, -1)
-    const before = await account(flock, staying)
+    const before = await readCounters(flock, staying)
     const rssBefore = memory(flock)
     let killed: Promise<number> | undefined
     const measured = await generate(
@@ -36,12 +36,12 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
       (line) => {
         onLine(line)
         if (killAfterSeconds === null || killed !== undefined || line.at < killAfterSeconds) return
-        say('kill -9 of the last node')
+        log('kill -9 of the last node')
         killed = flock.kill(flock.nodes.at(-1)!).then(() => slowestConnectMs(staying))
       },
       { run, shared: true },
     )
-    const after = await account(flock, staying)
+    const after = await readCounters(flock, staying)
     const rss = memory(flock)
     const extra = { ...measured.extra }
     if (killed !== undefined) extra.slowestConnectMs = await killed
@@ -52,7 +52,10 @@ export async function load(options: LoadOptions, onLine: OnLine, say: (line: str
   }
 }
 
-/** Of so many new clients that some client ids fall to every node. Infinite where one of them is refused. */
+/**
+ * Connects enough new clients that every node owns some of their client ids, and returns the slowest time. Returns
+ * Infinity if one is refused.
+ */
 async function slowestConnectMs(nodes: Flock['nodes']): Promise<number> {
   const beganMs = performance.now()
   const links = Array.from({ length: 30 }, (_, i) => {
@@ -65,7 +68,7 @@ async function slowestConnectMs(nodes: Flock['nodes']): Promise<number> {
   return opened.every(({ status }) => status === 'fulfilled') ? tookMs : Number.POSITIVE_INFINITY
 }
 
-/** From the start of the processes. */
+/** Measures the time from process start until the cluster is ready, and until it is fully replicated. */
 export async function start(options: FlockOptions): Promise<{ readyMs: number; replicatedMs: number }> {
   const flock = await Flock.start(options)
   const { readyMs, replicatedMs } = flock
@@ -87,19 +90,22 @@ class Counter extends Link {
   }
 }
 
-const CONNECTS_UNDER_WAY = 128
-/** Loopback has 28,000 ports for each pair of addresses. */
+const CONNECT_CONCURRENCY = 128
+/** Number of source addresses. Loopback has only 28,000 ports for each pair of addresses. */
 const SOURCES = 32
 
-/** Very many subscribers of one filter, on all nodes: routes, and that each of them gets a message. */
+/**
+ * Subscribes many clients to one filter across all nodes, and measures the routes, the memory and the fan-out of one
+ * message.
+ */
 export async function subscriptions(
   options: FlockOptions & { count: number },
-  say: (line: string) => void,
+  log: (line: string) => void,
 ): Promise<Record<string, number>> {
   const flock = await Flock.start(options)
-  // It is told with what the node said.
+  // Report a lost connection together with the nodes' output.
   setOnLost((error) => {
-    say(`${error.message}\n${flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')}`)
+    log(`${error.message}\n${flock.nodes.map(({ name, child }) => `${name}: ${child.output()}`).join('\n')}`)
     process.exit(1)
   })
   try {
@@ -117,16 +123,16 @@ export async function subscriptions(
         const link = links[next++]!
         await link.open()
         await link.subscribe(['bench/one'], 0)
-        if (next % 10_000 === 0) say(`${next} subscribed`)
+        if (next % 10_000 === 0) log(`${next} subscribed`)
       }
     }
-    await Promise.all(Array.from({ length: CONNECTS_UNDER_WAY }, worker))
+    await Promise.all(Array.from({ length: CONNECT_CONCURRENCY }, worker))
     const seconds = (performance.now() - beganMs) / 1_000
     const routes = (await flock.metric('flockmq_dist_routes')) - routesBefore
     const rss = memory(flock) - rssBefore
     const publishedMs = performance.now()
     links[0]!.publish('bench/one')
-    await until('everybody has the message', async () => links.every(({ count }) => count === 1))
+    await until('every subscriber has the message', async () => links.every(({ count }) => count === 1))
     const fanOutMs = performance.now() - publishedMs
     await Promise.all(links.map((link) => link.close()))
     return {
@@ -136,14 +142,14 @@ export async function subscriptions(
       fanOutMs,
     }
   } finally {
-    // Whatever went wrong is told, and not what follows from the stop.
+    // Ignore the connections that the stop closes, so that they do not hide the original error.
     setOnLost(() => {})
     await flock.stop()
   }
 }
 
-/** Of what there should be none, or little. */
-async function account(flock: Flock, nodes: Flock['nodes']) {
+/** Reads the counters that should barely grow during a healthy run. */
+async function readCounters(flock: Flock, nodes: Flock['nodes']) {
   return {
     terms: await flock.metric('flockmq_range_term', '', nodes),
     suspicions: await flock.metric('flockmq_cluster_state_changes_total', 'state="suspect"', nodes),

@@ -15,7 +15,10 @@ export const PUBREL = 6
 export const PUBCOMP = 7
 export const SUBACK = 9
 
-/** Every payload begins with its stamp, little-endian: publisher u32, sequence u32, time u32 in us, 4 bytes unused. */
+/**
+ * Size of the stamp at the start of every payload, little-endian: publisher u32, sequence u32, time u32 in us, 4 unused
+ * bytes.
+ */
 export const STAMP_BYTES = 16
 
 export interface ConnectOptions {
@@ -62,7 +65,7 @@ export interface PublishOptions {
   payload: Uint8Array
 }
 
-/** PUBLISH with packet id 0 when QoS > 0: the ring writes the id in. */
+/** Encodes a PUBLISH. At QoS > 0 its packet id is 0, for `PublishRing.stamp` to fill in. */
 export function encodePublish(options: PublishOptions): Buffer {
   const { version, qos, retain, topic, payload } = options
   const middle = Buffer.from([...(qos > 0 ? [0, 0] : []), ...(version === 5 ? [0] : [])])
@@ -89,16 +92,19 @@ export interface RingOptions {
   payloadBytes: number
   publisher: number
   topics: readonly string[]
-  /** Slots wanted at least; the topics repeat until it is reached, within `ringBytesMax`. */
+  /** Minimum number of slots. The topics are repeated to reach it, up to `ringBytesMax`. */
   slotsMin: number
 }
 
 const ringBytesMax = 256 * 1024
 
-/** From these many bytes on each payload is its own noise: what compresses away costs a disk nothing, and shows nothing. */
+/**
+ * Payloads of at least this size are filled with distinct random bytes, so that compression cannot hide their disk
+ * cost.
+ */
 const noisyBytesMin = 256
 
-/** The source of noise; the same in each run. No payload is longer. */
+/** Deterministic random bytes from which payloads are filled. */
 const noise = pseudoRandomBytes(2 * 1024 * 1024)
 
 function pseudoRandomBytes(length: number): Buffer {
@@ -114,7 +120,7 @@ function pseudoRandomBytes(length: number): Buffer {
   return Buffer.from(words.buffer)
 }
 
-/** Encoded PUBLISH frames of one publisher, one behind the other, stamped in place and sent as byte ranges. */
+/** A ring of pre-encoded PUBLISH packets for one publisher. They are stamped in place and sent as byte ranges. */
 export class PublishRing {
   readonly bytes: Buffer
   readonly slots: number
@@ -123,7 +129,7 @@ export class PublishRing {
   readonly #view: DataView
   readonly #payloads: Int32Array
   readonly #idOffset: number
-  /** Bytes of noise in each payload, behind its stamp. */
+  /** Number of random bytes after the stamp in each payload. */
   readonly #noisy: number
   readonly #publisher: number
 
@@ -173,7 +179,7 @@ export class PublishRing {
   }
 }
 
-/** What `scan` finds. Offsets are into the scanned bytes and hold only during the call. */
+/** The callbacks of `scan`. Offsets point into the scanned bytes and are valid only during the call. */
 export interface Received {
   /** `head` is the first byte (DUP, QoS, RETAIN); `packetId` is 0 at QoS 0. */
   onPublish(head: number, packetId: number, payload: number, end: number): void
@@ -225,7 +231,7 @@ export function scan(bytes: Buffer, start: number, end: number, v5: boolean, to:
 }
 
 /**
- * v5 CONNACK: how many QoS > 0 publishes the broker accepts unacknowledged (0x21), 65535 when it does not say.
+ * Returns the Receive Maximum (0x21) of a v5 CONNACK, or 65535 if it is absent.
  * @param body start of the variable header: flags, reason code, properties
  */
 export function receiveMaximum(bytes: Buffer, body: number, end: number): number {
@@ -244,7 +250,7 @@ export function receiveMaximum(bytes: Buffer, body: number, end: number): number
   return 65535
 }
 
-/** SUBACK: the first refused code (0x80 and above); 0 when all filters were granted. */
+/** Returns the first failure code (0x80 or above) of a SUBACK, or 0 if all filters were granted. */
 export function refusedCode(bytes: Buffer, body: number, end: number, v5: boolean): number {
   for (let i = v5 ? skipProperties(bytes, body + 2) : body + 2; i < end; i++) if (bytes[i]! >= 0x80) return bytes[i]!
   return 0

@@ -1,4 +1,7 @@
-/** Connections: how fast they come (`connect`), what one costs while idle (`idle`). Latency: connect() to CONNACK. */
+/**
+ * The scenarios `connect` (connection rate) and `idle` (memory per idle connection). Latency runs from connect() to
+ * CONNACK.
+ */
 import { rssMib } from '../proc.ts'
 import type { Measured } from '../spec.ts'
 import { disconnectPacket } from './codec.ts'
@@ -6,7 +9,10 @@ import { type Context, closeAll, linkOptions, noMessages, sleep } from './contex
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 
-/** Loopback has 28,000 ports per source address, and a closed one rests for a minute. */
+/**
+ * Spreads connections over source addresses, because each has only 28,000 ports and a closed port stays in TIME_WAIT
+ * for a minute.
+ */
 const sourceAddresses = 200
 
 /** Connects, waits for CONNACK, disconnects, over and over, `inFlight` clients at a time. */
@@ -33,7 +39,10 @@ export async function runConnect(context: Context): Promise<Measured> {
   return { ...window, ...noMessages, extra: {} }
 }
 
-/** Clients that come and go before memory is read, so that lazily compiled code is not charged to the idle ones. */
+/**
+ * Clients that connect and disconnect before memory is read, so that lazily compiled code is not counted as connection
+ * memory.
+ */
 const warmUpClients = 200
 
 /** Opens `connections` clients, `inFlight` at a time, and keeps them for `seconds`. */

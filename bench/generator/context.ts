@@ -1,4 +1,4 @@
-/** What every scenario gets, and the few things they share. */
+/** The context and helpers that all scenarios share. */
 import { type Measured, type Progress, placeOf, type Spec, type Target } from '../spec.ts'
 import type { Link, LinkOptions } from './link.ts'
 import type { Meter } from './meter.ts'
@@ -7,14 +7,14 @@ export interface Context {
   spec: Spec
   target: Target
   meter: Meter
-  /** A few letters that make topics and client ids of this run its own. */
+  /** A short id that makes this run's topics and client ids unique. */
   run: string
   report(line: Progress): void
 }
 
 export type Scenario = (context: Context) => Promise<Measured>
 
-/** Figures of a scenario that sends no messages. */
+/** The message counts for a scenario that sends no messages. */
 export const noMessages: Pick<Measured, 'sent' | 'lost' | 'duplicated' | 'outOfOrder'> = {
   sent: 0,
   lost: 0,
@@ -22,7 +22,7 @@ export const noMessages: Pick<Measured, 'sent' | 'lost' | 'duplicated' | 'outOfO
   outOfOrder: 0,
 }
 
-const connectsUnderWay = 64
+const connectConcurrency = 64
 
 export function linkOptions(
   { target, spec, run }: Context,
@@ -45,7 +45,7 @@ export async function forEachBounded<T>(items: readonly T[], task: (item: T, ind
       await task(items[i]!, i)
     }
   }
-  await Promise.all(Array.from({ length: Math.min(connectsUnderWay, items.length) }, worker))
+  await Promise.all(Array.from({ length: Math.min(connectConcurrency, items.length) }, worker))
 }
 
 export function openAll(links: readonly Link[]): Promise<void> {

@@ -1,4 +1,7 @@
-/** What a phase cost the broker's disk: fdatasyncs from its /metrics page, bytes from /proc/<pid>/io (proc(5)). */
+/**
+ * Measures the broker's disk usage during a phase: fdatasync calls from /metrics, and bytes written from /proc/<pid>/io
+ * (proc(5)).
+ */
 import { readFileSync } from 'node:fs'
 import { getPage } from '../http.ts'
 import type { Target } from '../spec.ts'
@@ -20,7 +23,7 @@ export class Ledger {
     this.#opened = await this.#read()
   }
 
-  /** Since {@link open}, by each of `count` messages; without what could not be read. */
+  /** Returns the cost per message since {@link open}. Values that could not be read are omitted. */
   async figures(count: number): Promise<Record<string, number>> {
     const now = await this.#read()
     const figures: Record<string, number> = {}
@@ -42,13 +45,13 @@ export class Ledger {
   }
 }
 
-/** The broker's Prometheus page; null where it has none or does not answer. */
+/** Returns the broker's Prometheus metrics, or null if they are unavailable. */
 export async function readMetrics({ host, apiPort }: Target): Promise<string | null> {
   if (apiPort === 0) return null
   return await getPage(`http://${host}:${apiPort}/metrics`).then(String, () => null)
 }
 
-/** Value of a metric, the sum over its labels; null where the page has none. */
+/** Returns a metric summed over its labels, or null if it is absent. */
 export function metricOf(page: string, name: string): number | null {
   let sum: number | null = null
   for (const [, value] of page.matchAll(new RegExp(`^${name}(?:\\{[^}\\n]*\\})? (\\S+)`, 'gm'))) {
@@ -57,7 +60,7 @@ export function metricOf(page: string, name: string): number | null {
   return sum
 }
 
-/** Bytes that the process has sent to disks, compaction included; null where it may not be read. */
+/** Returns the bytes that the process has written to disk, including compaction, or null if that cannot be read. */
 function bytesWritten(pid: number): number | null {
   if (pid === 0) return null
   try {

@@ -1,11 +1,11 @@
-/** How fast the disk is at this moment, without the broker: a busy disk explains latencies that are not the broker's. */
+/** Measures the disk's current latency without the broker, to show whether a busy disk explains a slow result. */
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 
 const blockBytes = 4096
 const probeMs = 500
 
-/** Time of a small write and its fdatasync in the folder, in microseconds; empty without a folder. */
+/** Times small writes with fdatasync in the directory, in microseconds. Returns an empty object if it is null. */
 export function probeDisk(folder: string | null): Record<string, number> {
   if (folder === null) return {}
   const path = join(folder, 'bench-probe')

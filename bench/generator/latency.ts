@@ -1,6 +1,6 @@
 /**
- * Latencies in an HDR histogram. Messages of one burst carry the same time and arrive in one chunk, so equal
- * neighbours are counted and recorded together: exact, at a fraction of a record per message.
+ * Records latencies in an HDR histogram. The messages of one burst have the same send and receive times, so consecutive
+ * equal values are counted and recorded together, which is exact and much cheaper.
  */
 import { build, type Histogram } from 'hdr-histogram-js'
 import type { Latency } from '../spec.ts'
@@ -49,7 +49,7 @@ export class LatencyRecorder {
 
   #take(): void {
     if (this.#count === 0) return
-    // A difference above 2^31 is negative: an intended time a moment ahead of the clock counts as 0.
+    // The send time may be slightly ahead of the clock. The difference then wraps to a negative value and counts as 0.
     const micros = Math.max(0, (this.#now - this.#sent) | 0)
     this.#histogram.recordValueWithCount(Math.min(micros, microsMax), this.#count)
     this.#count = 0

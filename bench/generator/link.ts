@@ -1,10 +1,9 @@
 /**
- * One client connection of the generator: a raw socket, the scanner, and one output slab shared by all of them.
+ * One MQTT client connection of the load generator, on a raw socket.
  *
- * Hot path. All sockets read into one static buffer instead of a new one per chunk.
- * A packet cut by the end of a chunk is kept by its link and put back in front of the next chunk.
- * Output of one turn of one link is collected in the slab and written at once; a slab is free again as soon as
- * the socket has taken all of it, which it nearly always does in the call itself.
+ * Hot path. All sockets read into one static buffer. A packet that is split across chunks is saved by its connection
+ * and copied in front of the next chunk. All connections also share one output slab, which is written once per turn and
+ * can be reused as soon as the socket has taken it, nearly always within the write call.
  */
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
 import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
@@ -23,7 +22,7 @@ import {
 import { clockMicros } from './latency.ts'
 
 const chunkBytes = 256 * 1024
-/** Room for a cut packet in front of a chunk; longer ones take the slow path. */
+/** Space in front of the chunk for a saved partial packet. Longer ones take the slow path. */
 const carryBytesMax = 64 * 1024
 const slabBytes = 1024 * 1024
 const filtersPerSubscribe = 200
@@ -45,13 +44,13 @@ export interface LinkOptions {
   sessionExpirySeconds?: number
   will?: boolean
   username?: string
-  /** Source address, to have more than 28,000 ports on loopback. */
+  /** The source address. Varying it allows more than 28,000 connections on loopback. */
   localAddress?: string
-  /** Whatever certificate the broker shows. Default false. */
+  /** Connect with TLS, without verifying the certificate. Default false. */
   tls?: boolean
 }
 
-/** Called when a connection ends that nobody has closed. */
+/** Called when a connection ends unexpectedly. */
 let onLost: (error: Error) => void = (error) => {
   throw error
 }
@@ -61,7 +60,7 @@ export function setOnLost(handler: (error: Error) => void): void {
 
 let secureContext: SecureContext | undefined
 
-/** With the key exchange that most clients offer first, whatever this system prefers. */
+/** Connects with TLS, offering X25519 first as most clients do, regardless of the system's preference. */
 function connectSecure(options: TcpNetConnectOpts): Socket {
   secureContext ??= createSecureContext({ ecdhCurve: 'X25519:P-256' })
   return connectTls({ ...options, secureContext, rejectUnauthorized: false }).setNoDelay()
@@ -75,7 +74,7 @@ interface Waiting {
 
 export class Link implements Received {
   readonly options: LinkOptions
-  /** From CONNACK: QoS > 0 publishes that the broker takes unacknowledged. */
+  /** The broker's Receive Maximum from CONNACK. */
   receiveMaximum = 65535
   sessionPresent = false
   /** The bytes that `onPublish` offsets point into. */
@@ -134,7 +133,7 @@ export class Link implements Received {
       ...(expiry === undefined ? {} : { sessionExpirySeconds: expiry }),
       ...(will ? { will: { topic: `will/${clientId}`, payload: 'gone', qos: 1 } } : {}),
     })
-    const answer = this.#answer(CONNACK)
+    const answer = this.#expectPacket(CONNACK)
     socket.write(packet)
     return answer
   }
@@ -142,7 +141,7 @@ export class Link implements Received {
   async subscribe(filters: readonly string[], qos: 0 | 1 | 2): Promise<void> {
     for (let i = 0; i < filters.length; i += filtersPerSubscribe) {
       const some = filters.slice(i, i + filtersPerSubscribe)
-      const answer = this.#answer(SUBACK)
+      const answer = this.#expectPacket(SUBACK)
       this.#socket?.write(encodeSubscribe(this.options.version, 1 + i / filtersPerSubscribe, some, qos))
       await answer
     }
@@ -175,7 +174,7 @@ export class Link implements Received {
     else waiting.resolve()
   }
 
-  /** All packets of a chunk have been reported; acks in the slab are flushed by the override. */
+  /** Called after all packets of a chunk have been reported. Subclasses flush their acks here. */
   protected onChunkEnd(): void {}
 
   protected append(from: Buffer, start: number, end: number): void {
@@ -195,14 +194,14 @@ export class Link implements Received {
     slabEnd = writeAck(slab, slabEnd, type, packetId)
   }
 
-  /** Hands the slab to the socket. Nothing may be appended for another link before. */
+  /** Writes the slab to this socket. Must be called before any other connection appends to the slab. */
   protected flush(): void {
     if (slabEnd === 0) return
     const output = slab.subarray(0, slabEnd)
     slabEnd = 0
     const socket = this.#socket
     if (!socket || socket.destroyed) return
-    // With TLS no write is over within its call.
+    // Copy the bytes if the write cannot complete within the call, which is always the case with TLS.
     if (socket.writableLength > 0 || this.options.tls === true) {
       socket.write(Buffer.from(output))
       return
@@ -234,9 +233,12 @@ export class Link implements Received {
     this.#carry = rest === end ? undefined : Buffer.from(bytes.subarray(rest, end))
   }
 
-  #answer(type: number): Promise<void> {
+  #expectPacket(type: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`no answer of type ${type} within 30 s`)), answerTimeoutMs)
+      const timer = setTimeout(
+        () => reject(new Error(`no response of packet type ${type} within 30 s`)),
+        answerTimeoutMs,
+      )
       const settle = (then: () => void) => {
         clearTimeout(timer)
         then()

@@ -1,7 +1,7 @@
 /**
- * Minutes at a steady rate to persistent sessions whose queues fill up to `queueBytes` of payload, then all of them come
- * back and drain while the load goes on, then they leave again; at the end everything is drained. Acks are what counts:
- * short runs hide compaction, memory that grows, disk space that is not given back.
+ * The `long` scenario. It publishes at a steady rate for minutes to offline persistent sessions. When their queues hold
+ * `queueBytes` of payload, the sessions reconnect, drain under load, and disconnect again. The rate counts
+ * acknowledgements. It reveals what short runs hide: compaction, memory growth, and disk space that is not reclaimed.
  */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,11 +18,11 @@ import { StridedTracker } from './tracker.ts'
 import { Flow, runSchedule, Subscriber } from './traffic.ts'
 
 const stallMs = 30_000
-/** Compaction gives space back some time after the last message has left. */
+/** Time to wait after the last message, for compaction to reclaim disk space. */
 const settleSeconds = 60
 const mebibyte = 1024 * 1024
 
-/** Seconds of a line of progress. */
+/** Seconds per progress line. */
 const lineSeconds = 10
 
 interface Second {
@@ -76,21 +76,21 @@ export async function runLong(context: Context): Promise<Measured> {
   return { ...window, sent, ...queues.account(), extra, series: minutes(seconds) }
 }
 
-/** The sessions, there or away. */
+/** The subscribers' sessions, which are switched between online and offline. */
 class Queues {
   readonly subscribers: Subscriber[]
   readonly #flow: Flow
   #online = false
-  /** By session: the one publisher that it hears. */
+  /** One tracker per session, for the single publisher that sends to it. */
   readonly #trackers: StridedTracker[]
 
   constructor(context: Context, flow: Flow) {
     const { connections, sessions } = context.spec
     this.#flow = flow
-    // A publisher goes round its topics, so that a session gets every n-th message of one publisher.
+    // A publisher cycles through its topics, so each session gets every n-th message of one publisher.
     const strides = Array.from({ length: connections }, (_, i) => topicsOfPublisher(context, i).length)
     this.#trackers = Array.from({ length: sessions }, (_, i) => new StridedTracker(strides[i % connections]!))
-    // What arrives is not what is counted: acks are.
+    // Give the subscribers their own meter, because the result counts acknowledgements rather than deliveries.
     const arrivals = new Flow(new Meter(0))
     this.subscribers = this.#trackers.map((tracker, i) => {
       const trackers = new Array<StridedTracker>(connections).fill(tracker)
@@ -102,7 +102,7 @@ class Queues {
     return this.#trackers.reduce((sum, tracker) => sum + tracker.received, 0)
   }
 
-  /** Messages acknowledged and not received yet, about. */
+  /** Approximate number of messages that are acknowledged but not yet delivered. */
   get queued(): number {
     return this.#flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0) - this.received
   }
@@ -132,7 +132,7 @@ class Queues {
   }
 }
 
-/** Looks at everything once a second, and lets the sessions come and go. */
+/** Samples the statistics once a second, and reconnects or disconnects the sessions as their queues fill and drain. */
 async function watch({ spec, meter, target, report }: Context, queues: Queues): Promise<Second[]> {
   const seconds: Second[] = []
   meter.recent = new LatencyRecorder()
@@ -155,7 +155,7 @@ async function watch({ spec, meter, target, report }: Context, queues: Queues): 
     meter.recent.reset()
     if (changing.error !== null) throw changing.error
     if (seconds.length % lineSeconds === 0) report(progressOf(seconds.slice(-lineSeconds), now.at - began))
-    // Not awaited: what happens while they come or go counts too.
+    // The transition is not awaited, so that sampling continues during it.
     if (!changing.done) continue
     if (!queues.isOnline && queuedBytes >= spec.queueBytes) changing = begin(queues.online())
     else if (queues.isOnline && queuedBytes < spec.queueBytes / 100) changing = begin(queues.offline())
@@ -165,7 +165,7 @@ async function watch({ spec, meter, target, report }: Context, queues: Queues): 
   return seconds
 }
 
-/** The sessions come or go. */
+/** The state of a transition of all sessions between online and offline. */
 interface Change {
   done: boolean
   error: Error | null
@@ -208,7 +208,7 @@ function summary(seconds: readonly Second[]): Record<string, number> {
   }
 }
 
-/** A row for each minute. */
+/** Aggregates the samples into one row per minute. */
 function minutes(seconds: readonly Second[]): Record<string, number>[] {
   const rows: Record<string, number>[] = []
   for (let at = 0; at < seconds.length; at += 60) {
@@ -228,7 +228,7 @@ function mean(values: readonly number[]): number {
   return values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length)
 }
 
-/** Size of all files below; files come and go meanwhile. */
+/** Returns the total size of the files in a directory tree. Files may disappear during the scan. */
 function folderMib(folder: string | null): number {
   if (folder === null) return 0
   let bytes = 0

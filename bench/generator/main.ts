@@ -1,4 +1,4 @@
-/** The load generator's process: takes one spec over IPC, runs it, answers with the figures. */
+/** The load generator process. It receives one spec over IPC, runs it, and replies with the results. */
 import { randomBytes } from 'node:crypto'
 import type { Measured, Progress, ScenarioName, Spec, Target } from '../spec.ts'
 import { runConnect, runIdle } from './connects.ts'
@@ -15,7 +15,7 @@ import { runSteady } from './steady.ts'
 export interface Order {
   spec: Spec
   target: Target
-  /** Begins names of clients and topics; by default a few letters of its own. */
+  /** The prefix that makes client ids and topics unique. Random by default. */
   run?: string
 }
 
@@ -55,7 +55,7 @@ function start({ spec, target, run }: Order): Promise<Measured> {
   })
 }
 
-/** The first report counts. The parent ends this process: one that exits by itself may lose its last message. */
+/** Sends the final report, once. The parent then kills this process, because exiting here could lose the message. */
 function finish(report: Report): void {
   if (finished) return
   finished = true

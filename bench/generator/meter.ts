@@ -1,4 +1,4 @@
-/** Counts of one run, its measured window, and the progress line of every second. */
+/** Counts the messages of one run, measures its window, and reports progress every second. */
 import { cpuMicros } from '../proc.ts'
 import type { Measured, Progress } from '../spec.ts'
 import { LatencyRecorder } from './latency.ts'
@@ -18,9 +18,9 @@ export class Meter {
   received = 0
   sent = 0
   readonly latency = new LatencyRecorder()
-  /** Since somebody looked last; null where nobody does. */
+  /** Latencies since the last sample. Null unless the scenario samples them. */
   recent: LatencyRecorder | null = null
-  /** Open loop: how late the generator itself was, a part of every latency. */
+  /** In an open loop, how far the generator lagged behind its schedule. This is included in every latency. */
   readonly lateness = new LatencyRecorder()
   readonly #pids: readonly number[]
   #opened = { at: 0, received: 0, brokers: [] as (number | null)[], own: 0 }
@@ -30,7 +30,7 @@ export class Meter {
     this.#pids = pids
   }
 
-  /** Of each node, since the window was opened: CPU microseconds a received message. */
+  /** Returns each node's CPU microseconds per received message since the window opened. */
   byNode(): Record<string, number> {
     const received = this.received - this.#opened.received
     const figures: Record<string, number> = {}

@@ -1,6 +1,7 @@
 /**
- * QoS 1 (or 2) to absent persistent sessions: from PUBLISH to PUBACK (PUBCOMP), which is the fdatasync's.
- * "Received" counts acknowledgements. Every publisher goes round its share of the sessions, so that no queue is full.
+ * The `offline-acks` scenario: QoS 1 or 2 to offline persistent sessions. Latency runs from PUBLISH to PUBACK or
+ * PUBCOMP, and so includes the fdatasync. "Received" counts acknowledgements. Each publisher cycles through its share
+ * of the sessions, so that no queue fills up.
  */
 import type { Measured } from '../spec.ts'
 import { disconnectPacket, PublishRing } from './codec.ts'
@@ -25,7 +26,7 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   const flow = createAckedPublishers(context)
   await openAll(flow.publishers)
   const ledger = new Ledger(context.target)
-  // The first reading loads code on both sides: that belongs to the warm-up.
+  // Read once during the warm-up, because the first scrape loads code on both sides.
   await ledger.open()
   flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
@@ -53,7 +54,10 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   return { ...window, sent, ...(await accountFor(context, flow, sent)), extra }
 }
 
-/** Where a node was killed, an acknowledgement alone proves nothing: all sessions come back. */
+/**
+ * Counts lost messages. If a node was killed, all sessions reconnect to verify that acknowledged messages were really
+ * kept.
+ */
 async function accountFor(context: Context, { publishers }: Flow, sent: number): Promise<Account> {
   const { placing, sessions } = context.spec
   if (placing !== 'survivors') {
@@ -64,7 +68,7 @@ async function accountFor(context: Context, { publishers }: Flow, sent: number):
   return await readBack(context, all, sent, (publisher) => new StridedTracker(strides[publisher]!))
 }
 
-/** These sessions come back, and are owed so many messages together. */
+/** Reconnects the sessions, which should receive `owed` messages in total, and counts losses and duplicates. */
 export async function readBack(
   context: Context,
   sessions: readonly number[],
@@ -85,7 +89,7 @@ export async function readBack(
   return { lost: owed - received(), duplicated: sum('duplicated'), outOfOrder: sum('outOfOrder') }
 }
 
-/** Persistent sessions with one filter each, and nobody there. */
+/** Creates offline persistent sessions with one subscription each. */
 export async function createSessions(
   context: Context,
   count: number,
@@ -107,7 +111,7 @@ export function sessionTopic({ run }: Context, i: number): string {
   return `bench/${run}/${String(i).padStart(6, '0')}`
 }
 
-/** Publishers whose latency is that of their acks. */
+/** Creates publishers that measure the latency of their acknowledgements. */
 export function createAckedPublishers(
   context: Context,
   {

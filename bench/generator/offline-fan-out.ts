@@ -1,6 +1,7 @@
 /**
- * One publish to very many absent persistent sessions: inserts a second, bytes on disk for each, and how often the
- * payload is in the broker's log. "Received" counts inserts, latency is that of the acks.
+ * The `offline-fan-out` scenario: each message goes to many offline persistent sessions. It measures inserts per
+ * second, disk bytes per insert, and how many copies of the payload are in the write-ahead log. "Received" counts
+ * inserts, and latency is that of the acknowledgements.
  */
 import { randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -15,7 +16,7 @@ import { oddities } from './steady.ts'
 import { OrderedTracker } from './tracker.ts'
 
 const stallMs = 15_000
-/** Sessions that come back at the end, to see that nothing is missing. */
+/** Number of sessions that reconnect at the end to verify that nothing is missing. */
 const checkedSessions = 20
 const markerBytes = 24
 
@@ -55,7 +56,7 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
   }
 }
 
-/** Publishes one marked message and looks for the mark in what the broker has logged since. */
+/** Publishes a message with a unique marker, and counts the marker in the broker's write-ahead log. */
 async function countInLog(context: Context, topic: string): Promise<Record<string, number>> {
   const { folder } = context.target
   if (folder === null) return {}
@@ -86,7 +87,7 @@ class Probe extends Link {
   }
 }
 
-/** In the write-ahead logs below a folder: RocksDB names them `<number>.log`. */
+/** Counts the marker in all write-ahead logs under a directory. RocksDB names them `<number>.log`. */
 function countMarker(folder: string, marker: Buffer): number {
   let found = 0
   for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
@@ -97,7 +98,7 @@ function countMarker(folder: string, marker: Buffer): number {
   return found
 }
 
-/** Lets some sessions come back: each must have all of the messages, in order. */
+/** Reconnects a sample of the sessions, each of which must receive all messages in order. */
 function checkSome(context: Context, messages: number): Promise<Account> {
   const { sessions } = context.spec
   const step = Math.max(1, Math.floor(sessions / checkedSessions))

@@ -1,6 +1,6 @@
 /**
- * Persistent sessions: messages are queued while their subscribers are away, then drained when they return.
- * The two phases are timed apart; the main figures are those of the drain.
+ * The `persistent-offline` scenario: messages are queued for offline sessions, and then drained when they reconnect.
+ * The phases are timed separately, and the main result is that of the drain.
  */
 import type { Measured } from '../spec.ts'
 import { disconnectPacket, PublishRing } from './codec.ts'
@@ -75,7 +75,7 @@ async function store(context: Context, flow: Flow): Promise<Record<string, numbe
   for (const publisher of flow.publishers) publisher.pump()
   if (!(await untilDone(() => acked() >= total, acked, stallMs))) {
     throw new Error(
-      `The broker acknowledged ${acked()} of ${total} messages for absent subscribers, then nothing for 5 s`,
+      `The broker acknowledged ${acked()} of ${total} messages for offline subscribers, then nothing for 5 s`,
     )
   }
   flow.running = false

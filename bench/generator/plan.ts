@@ -1,8 +1,8 @@
-/** Who publishes to what and who subscribes to what, for each scenario with steady traffic. */
+/** The topics and filters of each steady-traffic scenario. */
 import type { Spec } from '../spec.ts'
 
 export interface Plan {
-  /** Topics of each publisher; it goes round them. */
+  /** The topics of each publisher, which it cycles through. */
   publishers: string[][]
   /** Filters of each subscriber. */
   subscribers: string[][]
@@ -10,7 +10,7 @@ export interface Plan {
   reach: 'one' | 'all' | 'any'
 }
 
-/** @param run makes topics and client ids of this run its own on a broker that is used again */
+/** @param run makes the topics unique, so that runs against the same broker do not interfere */
 export function planTraffic(spec: Spec, run: string): Plan {
   const { connections } = spec
   const topics = range(connections).map((i) => [`bench/${run}/${pad(i)}`])

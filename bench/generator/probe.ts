@@ -1,6 +1,7 @@
 /**
- * A quiet tenant: one message a millisecond from a publisher to a subscriber, whatever has arrived. A process of its own, which
- * lives through all windows of a run and sleeps in between, so that it adds little to the times that it takes.
+ * The latency probe: a quiet tenant that sends one message per millisecond from a publisher to a subscriber, in an open
+ * loop. It runs as a separate, mostly sleeping process for the whole run, so that it adds little to the latencies that
+ * it measures.
  */
 import type { Target } from '../spec.ts'
 import { encodePublish } from './codec.ts'
@@ -8,9 +9,9 @@ import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 
 const topic = 'probe'
-/** Since the last question, by the second in which they arrived. */
+/** Latencies since the parent's last request, grouped by second of arrival. */
 let seconds: number[][] = []
-let askedMs = performance.now()
+let requestedMs = performance.now()
 const packet = encodePublish({ version: 4, qos: 0, retain: false, topic, payload: Buffer.alloc(64) })
 
 class Publisher extends Link {
@@ -23,7 +24,7 @@ class Publisher extends Link {
 
 class Subscriber extends Link {
   override onPublish(_head: number, _packetId: number, _payload: number, end: number): void {
-    const micros = (seconds[Math.floor((performance.now() - askedMs) / 1000)] ??= [])
+    const micros = (seconds[Math.floor((performance.now() - requestedMs) / 1000)] ??= [])
     micros.push((this.now - this.view.getUint32(end - 4, true)) | 0)
   }
 }
@@ -36,11 +37,11 @@ process.once('message', async ({ host, port, tls = false }: Target) => {
   await Promise.all([publisher.open(), subscriber.open()])
   await subscriber.subscribe([topic], 0)
   setInterval(() => publisher.send(), 1)
-  // Each question is answered with the latencies since the one before.
+  // Reply to each request with the latencies since the previous one.
   process.on('message', () => {
     process.send!(Array.from(seconds, (micros) => micros ?? []))
     seconds = []
-    askedMs = performance.now()
+    requestedMs = performance.now()
   })
   process.send!([])
 })

@@ -1,6 +1,7 @@
 /**
- * Retained messages: set `messages` of them, then read all by one wildcard from each of `connections` subscribers
- * at once, then clear them. The main figures are those of the reading; latency counts from SUBSCRIBE.
+ * The `retained` scenario. It stores `messages` retained messages, reads all of them through a wildcard from
+ * `connections` subscribers concurrently, and clears them. The main result is that of the read, with latency counted
+ * from SUBSCRIBE.
  */
 import type { Measured } from '../spec.ts'
 import { disconnectPacket, encodePublish, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishRing } from './codec.ts'
@@ -52,7 +53,7 @@ class Reader extends Link {
   readonly #trackers: SharedTracker[]
   readonly #meter: Meter
   readonly #qos: 0 | 1 | 2
-  #asked = 0
+  #subscribedAt = 0
 
   constructor(context: Context, index: number, topics: readonly (readonly string[])[]) {
     super(linkOptions(context, `s${index}`))
@@ -70,14 +71,14 @@ class Reader extends Link {
   }
 
   read(filter: string): Promise<void> {
-    this.#asked = clockMicros()
+    this.#subscribedAt = clockMicros()
     return this.subscribe([filter], this.#qos)
   }
 
   override onPublish(head: number, packetId: number, payload: number): void {
     if ((head & 6) !== 0) this.appendAck((head & 4) === 0 ? PUBACK : PUBREC, packetId)
     this.#meter.received++
-    this.#meter.latency.record(this.#asked, this.now)
+    this.#meter.latency.record(this.#subscribedAt, this.now)
     this.#trackers[this.view.getUint32(payload, true)]?.accept(this.view.getUint32(payload + 4, true), 0)
   }
 
@@ -107,7 +108,8 @@ function createPublisher(context: Context, flow: Flow, topics: string[], publish
 
 async function setAll(context: Context, flow: Flow): Promise<Record<string, number>> {
   const { meter, spec } = context
-  if (spec.qos === 0) throw new Error('Scenario "retained" needs --qos 1 or 2: only an ack tells when a message is set')
+  if (spec.qos === 0)
+    throw new Error('Scenario "retained" needs --qos 1 or 2: only an acknowledgement shows that a message is stored')
   const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
   meter.open()
   flow.running = true
@@ -121,7 +123,10 @@ async function setAll(context: Context, flow: Flow): Promise<Record<string, numb
   return { setPerSecond: spec.messages / seconds, ...cpu }
 }
 
-/** Empty payloads clear (MQTT 5.0, 3.3.1.3); one client, QoS 0, closed after a last acknowledged exchange. */
+/**
+ * Clears the retained messages with empty QoS 0 payloads (MQTT 5.0, 3.3.1.3). A final SUBSCRIBE confirms that the
+ * broker has read them.
+ */
 async function clearAll(context: Context, topics: readonly (readonly string[])[]): Promise<void> {
   const cleaner = new Cleaner(linkOptions(context, 'c'))
   await cleaner.open()

@@ -6,7 +6,7 @@ import { type Plan, planTraffic } from './plan.ts'
 import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from './tracker.ts'
 import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
-/** A publisher that waits so long for a message gives it up as lost. */
+/** A message that has not arrived after this long counts as lost. */
 const stallMs = 2000
 const sessionExpirySeconds = 600
 
@@ -20,7 +20,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   await openAll(flow.publishers)
 
   flow.running = true
-  // Nodes of a cluster need this core too.
+  // Do not spin against a cluster, whose nodes share this core.
   const pause = spec.placing === 'one' ? 'spin' : 'sleep'
   if (spec.rate > 0) runSchedule(flow, { rate: spec.rate, pause })
   else for (const publisher of flow.publishers) publisher.pump()
@@ -47,7 +47,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   }
 }
 
-/** Of a cluster: what each node costs. */
+/** Returns the CPU cost per node, or an empty object for a single broker. */
 export function nodeFigures({ target, meter }: Context): Record<string, number> {
   return target.others === undefined ? {} : meter.byNode()
 }
@@ -59,7 +59,7 @@ export function oddities(flow: Flow): Record<string, number> {
   }
 }
 
-/** One list of streams (by publisher) for all subscribers together, or, when all get everything, one for each. */
+/** Creates one tracker per publisher. With fan-out, each subscriber has its own set, and otherwise they share one. */
 function createTrackers(context: Context, plan: Plan): Tracker[][] {
   const { spec } = context
   const windowMin = spec.rate > 0 ? 65_536 : Math.max(1024, 4 * spec.inFlight)
@@ -103,7 +103,7 @@ async function openSubscribers(context: Context, plan: Plan, flow: Flow, tracker
   })
 }
 
-/** Keeps a closed loop going when the broker drops: what did not come for 2 s is given up and counted as lost. */
+/** Keeps a closed loop running if the broker drops messages, by counting those missing for 2 s as lost. */
 function watchStalls(flow: Flow, trackers: readonly (readonly Tracker[])[]): () => void {
   let settledBefore = flow.publishers.map(() => -1)
   const timer = setInterval(() => {

@@ -1,4 +1,7 @@
-/** The process of `isolation` for clients of one tenant that only connect. It answers its order, and then the `end`. */
+/**
+ * The process that generates connections for the `isolation` benchmark. It replies once to its order, and once to
+ * `end`.
+ */
 import type { Target } from '../spec.ts'
 import { Link, setOnLost } from './link.ts'
 
@@ -6,19 +9,22 @@ export interface StormOrder {
   target: Target
   username: string
   clients: number
-  /** True: each connects once, and the order is answered when all have. False: again and again, whatever it is told. */
+  /**
+   * If true, each client connects once and stays, and the reply is sent when all have. If false, they reconnect
+   * continuously.
+   */
   stay: boolean
 }
 
-/** What there was since the order. */
+/** The totals since the order was received. */
 export interface Stormed {
   accepted: number
   refused: number
   seconds: number
 }
 
-/** Of those that stay. */
-const underWay = 64
+/** Concurrent connection attempts when the clients stay connected. */
+const concurrency = 64
 let running = true
 let accepted = 0
 let refused = 0
@@ -27,28 +33,28 @@ process.once('disconnect', () => process.exit(1))
 process.once('message', async (order: StormOrder) => {
   setOnLost(() => {})
   const beganMs = performance.now()
-  const tell = () =>
+  const report = () =>
     process.send!({ accepted, refused, seconds: (performance.now() - beganMs) / 1_000 } satisfies Stormed)
-  const storms = Array.from({ length: order.stay ? 0 : order.clients }, (_, i) => connectOn(order, i))
-  if (order.stay) await Promise.all(Array.from({ length: underWay }, (_, i) => gather(order, i)))
+  const storms = Array.from({ length: order.stay ? 0 : order.clients }, (_, i) => reconnectLoop(order, i))
+  if (order.stay) await Promise.all(Array.from({ length: concurrency }, (_, i) => connectAndStay(order, i)))
   process.once('message', async () => {
     running = false
     await Promise.all(storms)
-    tell()
+    report()
   })
-  tell()
+  report()
 })
 
-async function connectOn(order: StormOrder, i: number): Promise<void> {
+async function reconnectLoop(order: StormOrder, i: number): Promise<void> {
   while (running) await (await open(order, i)).close()
 }
 
-async function gather(order: StormOrder, first: number): Promise<void> {
-  for (let i = first; i < order.clients; i += underWay) await open(order, i)
+async function connectAndStay(order: StormOrder, first: number): Promise<void> {
+  for (let i = first; i < order.clients; i += concurrency) await open(order, i)
 }
 
 async function open({ target: { host, port, tls = false }, username }: StormOrder, i: number): Promise<Link> {
-  // Loopback has 28,000 ports per source address, and a closed one rests for a minute.
+  // Vary the source address, because each has only 28,000 ports and a closed port stays in TIME_WAIT for a minute.
   const localAddress = `127.0.1.${1 + (i % 200)}`
   const link = new Link({ host, port, localAddress, version: 4, clientId: `storm${i}`, username, tls })
   try {

@@ -1,7 +1,9 @@
 /**
- * Accounting of one stream of numbered messages: what arrived, twice, out of order, or never.
- * `accept` returns how many messages the stream has settled, which is what a closed loop may send again:
- * a gap settles too, so that a broker that drops cannot stop the load.
+ * Tracks one stream of numbered messages, and counts those received, duplicated, reordered and lost.
+ *
+ * `accept` returns how many messages it has settled, which is how many more a closed loop may send. A gap settles the
+ * missing messages too, so that a broker that drops cannot stall the load.
+ *
  * Hot path: one `accept` per received message, 2 to 4 ns when in order.
  */
 export interface Tracker {
@@ -9,7 +11,7 @@ export interface Tracker {
   duplicated: number
   outOfOrder: number
   accept(sequence: number, member: number): number
-  /** Everything below is settled: a closed loop that stalled gives up what is missing. Returns how many that were. */
+  /** Settles all sequences under `below`, to unblock a stalled closed loop. Returns how many were missing. */
   giveUp(below: number): number
   /** Messages of `sent` that never arrived. */
   lost(sent: number): number
@@ -67,7 +69,7 @@ export class OrderedTracker implements Tracker {
   }
 }
 
-/** Every `stride`-th message of a publisher that goes round several receivers; the first one tells which. */
+/** Tracks a receiver that gets every `stride`-th message of a publisher. */
 export class StridedTracker extends OrderedTracker {
   readonly #stride: number
 
@@ -89,7 +91,7 @@ export class SharedTracker implements Tracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
-  /** Everything below has arrived or was given up. */
+  /** All sequences under this have arrived or were declared lost. */
   #base = 0
   readonly #window: Uint8Array
   readonly #highest: Float64Array
@@ -105,7 +107,7 @@ export class SharedTracker implements Tracker {
     const mask = window.length - 1
     const skipped = this.giveUp(sequence - mask)
     if (sequence < this.#base || window[sequence & mask] === 1) {
-      // Given up and late, or a second copy: in both cases it was settled before.
+      // Either a duplicate or a message already declared lost. Both were settled earlier.
       this.duplicated++
       return skipped
     }
@@ -148,7 +150,10 @@ export class CopyCounter {
     this.#next = new Float64Array(copies)
   }
 
-  /** Subscriber `copy` has settled its next `count` messages; returns how many all of them have settled by that. */
+  /**
+   * Records that subscriber `copy` has settled its next `count` messages. Returns how many are now settled by all
+   * subscribers.
+   */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1
     let complete = 0

@@ -18,11 +18,11 @@ import type { CopyCounter, Tracker } from './tracker.ts'
 export class Flow {
   readonly meter: Meter
   readonly publishers: Publisher[] = []
-  /** Publishers that may send again after the chunk under way. */
+  /** Publishers that may send again once the current chunk has been processed. */
   readonly #ready: Publisher[] = []
-  /** False: nobody sends. */
+  /** Publishers send only while this is true. */
   running = false
-  /** Messages of another run or another client. */
+  /** Number of received messages that this run did not send. */
   strange = 0
   /** QoS > 0 publishes that the broker refused. */
   refused = 0
@@ -55,15 +55,15 @@ export interface PublisherOptions {
   qos: Qos
   inFlight: number
   onePerSegment: boolean
-  /** Publishes in all; Infinity for as long as the flow runs. */
+  /** Total number of messages to publish, or Infinity. */
   limit: number
   /** Whether a message stays in flight until its subscriber has it. */
   untilReceived: boolean
-  /** Messages leave by `sendAt` only. */
+  /** If true, messages are sent only through `sendAt`. */
   openLoop: boolean
-  /** With several subscribers, when a message has reached all of them. */
+  /** With fan-out, tracks when a message has reached all subscribers. */
   copies: CopyCounter | null
-  /** Acks are what is counted and timed, not arrivals. */
+  /** Count and time acknowledgements instead of deliveries. */
   timeAcks?: boolean
 }
 
@@ -77,7 +77,7 @@ export class Publisher extends Link {
   readonly #how: PublisherOptions
   #slot = 0
   #packetId = 1
-  /** When each packet id was sent, or should have been; null where acks are not timed. */
+  /** The actual or scheduled send time of each packet id. Null unless acknowledgements are timed. */
   readonly #sentAt: Uint32Array | null
   /** Open loop: intended times of messages that wait for the ack window. */
   readonly #due: number[] = []
@@ -118,7 +118,7 @@ export class Publisher extends Link {
   /** Sends what the window allows, and what was appended before. */
   pump(): void {
     if (this.#how.openLoop) this.#sendDue()
-    else if (this.#flow.running) this.#send(this.#room(), clockMicros())
+    else if (this.#flow.running) this.#send(this.#windowLeft(), clockMicros())
     this.flush()
   }
 
@@ -132,7 +132,7 @@ export class Publisher extends Link {
   #sendDue(): void {
     const due = this.#due
     let i = 0
-    while (i < due.length && this.#ackRoom() > 0) this.#send(1, due[i++]!)
+    while (i < due.length && this.#ackWindowLeft() > 0) this.#send(1, due[i++]!)
     due.splice(0, i)
   }
 
@@ -158,17 +158,17 @@ export class Publisher extends Link {
     for (let i = 0, id = this.#packetId; i < count; i++, id = id === 65535 ? 1 : id + 1) sentAt[id] = now
   }
 
-  #room(): number {
+  #windowLeft(): number {
     const { inFlight, untilReceived, limit } = this.#how
-    let room = Math.min(this.#ackRoom(), limit - this.sent)
-    if (untilReceived) room = Math.min(room, inFlight - (this.sent - this.settled))
-    return room
+    let left = Math.min(this.#ackWindowLeft(), limit - this.sent)
+    if (untilReceived) left = Math.min(left, inFlight - (this.sent - this.settled))
+    return left
   }
 
-  #ackRoom(): number {
+  #ackWindowLeft(): number {
     const { qos, inFlight, openLoop } = this.#how
-    // The open loop is bounded by the protocol alone, but where acks are what counts: what waits for room counts from when
-    // it was due all the same.
+    // An open loop is limited only by the protocol, unless acknowledgements are timed. A message that waits for the
+    // window is still timed from its scheduled send time.
     const window = openLoop && this.#sentAt === null ? 65535 : inFlight
     if (qos === 0) return window
     return Math.min(window, this.receiveMaximum) - (this.sent - this.acked)
@@ -214,29 +214,29 @@ export class Subscriber extends Link {
   }
 }
 
-/** Sleep between two looks at the schedule and the sockets, in milliseconds. */
+/** Time to sleep between two polls of the schedule and the sockets. */
 const TICK_MS = 0.2
 const tick = new Int32Array(new SharedArrayBuffer(4))
 
 export interface Schedule {
-  /** Messages a second. */
+  /** Messages per second. */
   rate: number
-  /** Messages that a publisher sends at once. Default 1. */
+  /** Messages per burst. Default 1. */
   burst?: number
-  /** It gets there in so many seconds: a broker that was just started is not what is measured. Default 0. */
+  /** Seconds over which to ramp up to the rate, so that a cold broker is not overloaded. Default 0. */
   rampSeconds?: number
   /**
-   * Between two looks; a timer is up to 1 ms late. `sleep`: for a fifth of a millisecond, where the broker needs this core
-   * too. Default `spin`.
+   * How to wait between polls, since timers can be 1 ms late. `sleep` blocks for 0.2 ms, for runs in which the broker
+   * shares this core. Default `spin`.
    */
   pause?: 'spin' | 'sleep'
 }
 
-/** Sends messages in turn over the publishers until stopped. */
+/** Sends messages on the schedule, round-robin over the publishers, until the flow stops. */
 export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, pause = 'spin' }: Schedule): void {
   const began = performance.now()
   const zero = clockMicros()
-  /** Messages of the ramp; from then on one is due every 1 / rate seconds. */
+  /** Number of messages sent during the ramp. After it, one is due every 1 / rate seconds. */
   const rampCount = (rate * rampSeconds) / 2
   const dueBy = (seconds: number) =>
     seconds < rampSeconds ? (rampCount * seconds ** 2) / rampSeconds ** 2 : rampCount + rate * (seconds - rampSeconds)

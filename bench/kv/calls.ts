@@ -1,10 +1,10 @@
 import type { ChildProcess } from 'node:child_process'
 
-/** What one side may ask of the other: a name, one argument, one answer. */
+/** The functions that a child process exposes to its parent. Each takes one argument. */
 export type Handlers = { [name: string]: (argument: never) => unknown }
 
-/** The promise of what a handler gives. */
-type AnswerOf<Handler> = Handler extends (...given: never[]) => infer Answer ? Awaited<Answer> : never
+/** The awaited return type of a handler. */
+type ResultOf<Handler> = Handler extends (...given: never[]) => infer Answer ? Awaited<Answer> : never
 type ArgumentOf<Handler> = Handler extends (argument: infer Argument) => unknown ? Argument : never
 
 interface Request {
@@ -19,7 +19,7 @@ interface Reply {
   error?: string
 }
 
-/** In a child process: answers what the parent asks. */
+/** Serves the parent's calls. Runs in the child process. */
 export function answerCalls(handlers: Handlers): void {
   process.on('message', ({ id, call, argument }: Request) => {
     const answer = async () => (handlers[call] as (argument: unknown) => unknown)(argument)
@@ -32,7 +32,7 @@ export function answerCalls(handlers: Handlers): void {
   process.on('disconnect', () => process.exit(0))
 }
 
-/** In the parent: asks a child. What is under way when it ends fails. */
+/** Calls the handlers of a child process. Pending calls fail when it exits. */
 export class Caller<Known extends Handlers> {
   readonly #child: ChildProcess
   readonly #pending = new Map<number, { resolve: (value: never) => void; reject: (error: Error) => void }>()
@@ -47,7 +47,7 @@ export class Caller<Known extends Handlers> {
       else pending?.reject(new Error(error))
     })
     child.on('exit', (code, signal) => {
-      const error = new Error(`A process of the fleet has ended: ${signal ?? code}`)
+      const error = new Error(`A benchmark process exited: ${signal ?? code}`)
       for (const { reject } of this.#pending.values()) reject(error)
       this.#pending.clear()
     })
@@ -56,7 +56,7 @@ export class Caller<Known extends Handlers> {
   call<Name extends keyof Known & string>(
     name: Name,
     argument: ArgumentOf<Known[Name]>,
-  ): Promise<AnswerOf<Known[Name]>> {
+  ): Promise<ResultOf<Known[Name]>> {
     const id = ++this.#ids
     return new Promise((resolve, reject) => {
       this.#pending.set(id, { resolve, reject })

@@ -1,4 +1,4 @@
-/** The commands `ranges ...`: replicated ranges in processes of this machine. */
+/** The `ranges` benchmarks, which run replicated ranges in local processes without the MQTT layer. */
 import { fileURLToPath } from 'node:url'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type FailureOptions, failures, idle, move, throughput } from './workloads.ts'
@@ -18,67 +18,72 @@ interface Given {
 }
 
 const program = fileURLToPath(new URL('./process.js', import.meta.url))
-const say = (text: string) => process.stderr.write(`${text}\n`)
+const log = (text: string) => process.stderr.write(`${text}\n`)
 
-/** Adds them to the command line. */
+/** Adds `ranges` to the command line. */
 export function rangesCommands(parent: Command): void {
   const ranges = parent
     .command('ranges')
-    .description('replicated ranges: store processes, RocksDB, links, fdatasync on')
+    .description('benchmark replicated ranges with real processes, RocksDB, RPC links and fdatasync')
 
-  common(ranges.command('throughput').description('mutations that a majority of disks has'), 8)
-    .option('--rate <n>', 'mutations a second; 0 = as many as there is room for', number, 0)
-    .option('--in-flight <n>', 'mutations under way', number, 512)
-    .option('--warmup <n>', 'seconds under load before it: compilers need ten', number, 10)
-    .option('--seconds <n>', 'measured window', number, 10)
+  common(ranges.command('throughput').description('measure the rate of committed mutations'), 8)
+    .option('--rate <n>', 'mutations per second; 0 for a closed loop', number, 0)
+    .option('--in-flight <n>', 'maximum mutations in flight', number, 512)
+    .option('--warmup <n>', 'seconds of load before the measurement; the JIT needs about 10', number, 10)
+    .option('--seconds <n>', 'duration of the measurement', number, 10)
     .action(async (given: Given) => {
       const { rate, inFlight, seconds, warmup } = given
       const load = { rate, inFlight, warmupMs: warmup * 1_000, ms: seconds * 1_000 }
-      show(await throughput({ ...fleetOf(given), ...load }, say))
+      show(await throughput({ ...fleetOf(given), ...load }, log))
     })
 
-  common(ranges.command('failures').description('the store that leads most fails, again and again'), 8)
+  common(
+    ranges
+      .command('failures')
+      .description('measure recovery after repeated failures of the store with the most leaders'),
+    8,
+  )
     .addOption(
-      new Option('--failure <kind>', 'kill -9; SIGSTOP; links that go silent')
+      new Option('--failure <kind>', 'kill: SIGKILL; stop: SIGSTOP; cut: block its links')
         .choices(['kill', 'stop', 'cut'])
         .default('kill'),
     )
     .option('--rounds <n>', 'failures', number, 50)
-    .option('--rate <n>', 'mutations a second', number, 1_000)
+    .option('--rate <n>', 'mutations per second', number, 1_000)
     .action(async (given: Given) => {
       const { rounds, failure, rate } = given
-      const { recoveriesMs, ...audit } = await failures({ ...fleetOf(given), rounds, failure, rate }, say)
+      const { recoveriesMs, ...audit } = await failures({ ...fleetOf(given), rounds, failure, rate }, log)
       const sorted = recoveriesMs.toSorted((a, b) => a - b)
       show({ ...audit, medianMs: sorted[Math.floor(sorted.length / 2)]!, slowestMs: sorted.at(-1)! })
     })
 
-  common(ranges.command('move').description('a large range gets a replica on a new store under load'), 1)
-    .option('--mebibytes <n>', 'of the range', number, 1_024)
-    .option('--rate <n>', 'mutations a second', number, 2_000)
+  common(ranges.command('move').description('measure moving a replica of a large range to a new store under load'), 1)
+    .option('--mebibytes <n>', 'size of the range', number, 1_024)
+    .option('--rate <n>', 'mutations per second', number, 2_000)
     .action(async (given: Given) => {
       const { rssMib, figures } = await move(
         { ...fleetOf({ heap: 256, ...given }), bytes: given.mebibytes * 1_048_576, rate: given.rate, beforeMs: 5_000 },
-        say,
+        log,
       )
       show(figures)
-      for (const row of rssMib) say(row.join(' '))
+      for (const row of rssMib) log(row.join(' '))
     })
 
-  common(ranges.command('idle').description('what ranges cost that nobody uses'), 1_000)
-    .option('--warmup <n>', 'seconds until they sleep', number, 30)
-    .option('--seconds <n>', 'measured window', number, 20)
+  common(ranges.command('idle').description('measure the cost of idle ranges'), 1_000)
+    .option('--warmup <n>', 'seconds to wait for the ranges to quiesce', number, 30)
+    .option('--seconds <n>', 'duration of the measurement', number, 20)
     .action(async (given: Given) => {
       const { warmup, seconds } = given
-      show(await idle({ ...fleetOf(given), settleMs: warmup * 1_000, ms: seconds * 1_000 }, say))
+      show(await idle({ ...fleetOf(given), settleMs: warmup * 1_000, ms: seconds * 1_000 }, log))
     })
 }
 
 function common(command: Command, ranges: number): Command {
   return command
-    .option('--stores <n>', 'processes; every range has a voter on each', number, 3)
+    .option('--stores <n>', 'store processes; every range has a voter on each', number, 3)
     .option('--ranges <n>', 'ranges', number, ranges)
-    .option('--cpu-prof <folder>', 'writes a CPU profile of each process')
-    .option('--heap <n>', 'most MiB of the old generation of each store (move: 256)', number)
+    .option('--cpu-prof <folder>', 'write a CPU profile of each process to this directory')
+    .option('--heap <n>', 'old generation limit of each store, in MiB (default for move: 256)', number)
 }
 
 function fleetOf({ stores, ranges, cpuProf, heap }: Partial<Given>) {
@@ -95,6 +100,6 @@ function show(figures: Record<string, number | string>): void {
 
 function number(text: string): number {
   const value = Number(text)
-  if (text.trim() === '' || !(value >= 0)) throw new InvalidArgumentError('Must be a number from 0 on.')
+  if (text.trim() === '' || !(value >= 0)) throw new InvalidArgumentError('Must be a non-negative number.')
   return value
 }

@@ -15,20 +15,20 @@ export interface FleetOptions {
   /** The compiled `process.js`. */
   program: string
   ranges: number
-  /** Stores that found the ranges; all are voters. */
+  /** Number of initial stores. Each has a voter of every range. */
   stores: number
-  /** Of node, for each store. */
+  /** Extra Node.js options for each store. */
   nodeOptions?: readonly string[]
-  /** What a store says to another goes through forwarders, which can go silent. */
+  /** Route the links between stores through forwarders, which can simulate a partition. */
   forwarded?: boolean
-  /** Parent of the folders. Default the system's temporary folder. */
+  /** Parent of the data directories. Defaults to the system's temporary directory. */
   folder?: string
 }
 
 const POLL_MS = 20
 const WAIT_MS_MAX = 60_000
 
-/** One process of the fleet; a store keeps its folder from one life to the next. */
+/** One process of the fleet. A store keeps its data directory across restarts. */
 export class Member {
   readonly name: string
   readonly folder: string | null
@@ -36,7 +36,7 @@ export class Member {
   address = ''
   readonly #program: string
   readonly #nodeOptions: readonly string[]
-  #lives = 0
+  #incarnation = 0
   #child: ChildProcess | null = null
   #caller: Caller<ProcessHandlers> | null = null
   #closed: Promise<unknown> = Promise.resolve()
@@ -57,7 +57,7 @@ export class Member {
   }
 
   async start(): Promise<void> {
-    const args = [this.name, String(++this.#lives), ...(this.folder === null ? [] : [this.folder])]
+    const args = [this.name, String(++this.#incarnation), ...(this.folder === null ? [] : [this.folder])]
     const child = fork(this.#program, args, { execArgv: [...this.#nodeOptions], serialization: 'advanced' })
     this.#child = child
     this.#closed = once(child, 'exit')
@@ -85,7 +85,7 @@ export class Member {
   }
 }
 
-/** Store processes on this machine, and one client of their ranges that outlives them. */
+/** A set of local store processes, and one client process that survives their failures. */
 export class Fleet {
   readonly stores: Member[] = []
   readonly client: Member
@@ -100,7 +100,7 @@ export class Fleet {
     this.client = new Member('client', null, options.program, NODE_FLAGS)
   }
 
-  /** Starts all; every range has a leader afterwards. */
+  /** Starts all processes and waits until every range has a leader. */
   static async start(options: FleetOptions): Promise<Fleet> {
     const fleet = new Fleet(options)
     try {
@@ -115,28 +115,28 @@ export class Fleet {
     }
   }
 
-  /** A store that founds nothing: for ranges that come to it. */
+  /** Adds an empty store, to which replicas can be moved. */
   async grow(name: string): Promise<Member> {
     const member = this.#add(name)
     await this.restart(member)
     return member
   }
 
-  /** A process begins again on its folder. */
+  /** Starts a process again on its existing data directory. */
   async restart(member: Member): Promise<void> {
     await member.start()
     await this.#introduce()
     await this.#open(member)
   }
 
-  /** What each store says of its replicas. */
+  /** Returns the replica statistics of each running store. */
   async ranges(): Promise<Map<Member, RangeStats[]>> {
     const up = this.stores.filter((member) => member.up)
     const lists = await Promise.all(up.map((member) => member.calls.call('ranges', undefined as never)))
     return new Map(up.map((member, i) => [member, lists[i]!]))
   }
 
-  /** Who leads most. */
+  /** Returns the store that leads the most ranges. */
   async busiest(): Promise<Member> {
     let best: Member | null = null
     let most = -1
@@ -151,7 +151,7 @@ export class Fleet {
   }
 
   async led(): Promise<void> {
-    await this.#until('every range is led', async () => {
+    await this.#until('every range has a leader', async () => {
       const all = [...(await this.ranges()).values()].flat()
       const ids = new Set(all.map(({ descriptor }) => descriptor.id))
       return [...ids].every((id) => all.some((range) => range.leads && range.descriptor.id === id))
@@ -161,7 +161,7 @@ export class Fleet {
     await this.client.calls.call('landscape', descriptors)
   }
 
-  /** All replicas of a range that are up have applied the same, and hold the same. */
+  /** Waits until all running replicas of each range have the same applied index and hash. */
   async agree(): Promise<void> {
     await this.#until('all replicas agree', async () => {
       const states = new Map<string, Set<string>>()
@@ -175,7 +175,7 @@ export class Fleet {
     })
   }
 
-  /** Nothing passes between this store and the others any more, and no connection breaks; until {@link heal}. */
+  /** Blocks all traffic between this store and the others, without closing connections, until {@link heal}. */
   cut(member: Member): void {
     for (const { from, to, forwarder } of this.#forwarders) {
       if (from === member || to === member) forwarder.silent = true
@@ -186,7 +186,7 @@ export class Fleet {
     for (const { forwarder } of this.#forwarders) forwarder.silent = false
   }
 
-  /** Of all stores together. */
+  /** Returns the counters summed over all running stores. */
   async figures(): Promise<{ cpuMicros: number; syncs: number; batches: number; messages: number }> {
     const up = this.stores.filter((member) => member.up)
     const all = await Promise.all(up.map((member) => member.calls.call('figures', undefined as never)))
@@ -204,7 +204,7 @@ export class Fleet {
     return this.stores.map((member) => (member.up ? (rssMib(member.pid) ?? 0) : 0))
   }
 
-  /** `stop`: as by an operator, which writes profiles; else they are killed. */
+  /** Ends all processes. `stop` shuts them down cleanly, which CPU profiles need. */
   async end(how: 'kill' | 'stop' = 'kill'): Promise<void> {
     for (const member of [this.client, ...this.stores]) if (how === 'stop') await member.stop()
     await Promise.all([this.client, ...this.stores].map((member) => member.kill()))
@@ -250,13 +250,13 @@ export class Fleet {
   async #until(what: string, condition: () => Promise<boolean>): Promise<void> {
     const endMs = Date.now() + WAIT_MS_MAX
     while (!(await condition())) {
-      if (Date.now() > endMs) throw new Error(`Waited for nothing: ${what}`)
+      if (Date.now() > endMs) throw new Error(`Timed out waiting until ${what}`)
       await delay(POLL_MS)
     }
   }
 }
 
-/** The first two bytes of a key, without a zero at the end. */
+/** Returns the split key for a position in [0, 65536): two bytes, without a trailing zero. */
 function cutAt(place: number): number[] {
   const at = Math.round(place)
   return at % 256 === 0 ? [at >> 8] : [at >> 8, at & 255]

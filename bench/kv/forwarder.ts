@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 
-/** Carries connections to a target, until it goes silent: then nothing passes, and nothing is closed. */
+/** A TCP proxy that can simulate a partition: while `silent`, it forwards nothing and closes nothing. */
 export class Forwarder {
   target = ''
   readonly address: string
@@ -24,7 +24,7 @@ export class Forwarder {
 
   set silent(silent: boolean) {
     this.#silent = silent
-    // A pipe that was taken apart would lose what is in it: pausing both ends keeps it.
+    // Pause both ends instead of unpiping them, so that buffered data is not lost.
     for (const socket of this.#sockets) {
       if (silent) socket.pause()
       else socket.resume()

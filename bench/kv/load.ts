@@ -2,17 +2,17 @@ import { randomBytes } from 'node:crypto'
 import type { Client } from './process.ts'
 
 export interface LoadOptions {
-  /** Mutations a second, evenly; 0 = as many as there is room for. */
+  /** Mutations per second, evenly spaced. 0 means a closed loop. */
   rate: number
   inFlight: number
   valueBytes: number
-  /** Every key is new and counted, so that {@link Load.audit} can tell what became of it. */
+  /** Write each key only once, with a counter, so that {@link Load.audit} can detect losses and duplicates. */
   once: boolean
-  /** Parts of the key space for {@link Load.recovered}: the ranges. */
+  /** Number of ranges, which {@link Load.recovered} tracks separately. */
   parts: number
-  /** Keys are drawn from so many, where they are not new. */
+  /** Number of keys to choose from, unless `once` is set. */
   keys: number
-  /** In order, from the first key to the last, and then no more. */
+  /** Write every key once in order, and then stop. */
   fill: boolean
 }
 
@@ -27,38 +27,38 @@ export interface Measured {
 
 export interface Audit {
   acknowledged: number
-  /** Acknowledged, and not there. */
+  /** Acknowledged mutations that are missing. */
   lost: number
-  /** There more than once. */
+  /** Mutations that were applied more than once. */
   doubled: number
-  /** There, and never asked for. */
+  /** Keys that exist but were never written. */
   unknown: number
 }
 
 const KEY_BYTES = 16
 const TICK_MS = 1
 const PAGE = 5_000
-/** Longer than any failure that is tried: then a mutation counts as failed. */
+/** A mutation fails after this long, which exceeds every simulated outage. */
 const DEADLINE_MS = 60_000
 
 const UNKNOWN = 0
 const ACKNOWLEDGED = 1
 
-/** Mutations of one client: how many, how fast, and what became of each. */
+/** Generates mutations from one client, and records their rate, latency and outcome. */
 export class Load {
   readonly #client: Client
   #options: LoadOptions | null = null
   #timer: NodeJS.Timeout | undefined
   #startMs = 0
   #sent = 0
-  #underWay = 0
+  #inFlight = 0
   #ended = false
   #drained: (() => void) | null = null
-  /** Of counted keys, by number. */
+  /** The outcome of each mutation with `once`, by key number. */
   #outcomes = new Uint8Array(1 << 16)
   #numbers = 0
   #measuring: { latencies: number[]; failed: number; beganMs: number } | null = null
-  /** When the failure was, and when each part went on. */
+  /** The time of the injected failure. `#gaps` holds each range's recovery time. */
   #markMs = Number.POSITIVE_INFINITY
   #gaps: (number | null)[] = []
   #whenRecovered: (() => void) | null = null
@@ -78,7 +78,7 @@ export class Load {
     this.#fill()
   }
 
-  /** Latencies and rate from now on; a latency begins at the intended time where there is a rate. */
+  /** Starts a measurement. At a fixed rate, latency counts from the scheduled send time. */
   measuring(): void {
     this.#measuring = { latencies: [], failed: 0, beganMs: performance.now() }
   }
@@ -99,31 +99,33 @@ export class Load {
     return this.measured()
   }
 
-  /** Resolves when a load that fills has answered its last key. */
+  /** Resolves when the last key of a `fill` load has been acknowledged. */
   async filled(): Promise<void> {
-    if (!this.#ended || this.#underWay > 0) await new Promise<void>((resolve) => (this.#drained = resolve))
+    if (!this.#ended || this.#inFlight > 0) await new Promise<void>((resolve) => (this.#drained = resolve))
   }
 
-  /** Something fails now. */
+  /** Records that a failure is being injected now. */
   mark(): void {
     this.#markMs = performance.now()
     this.#gaps = Array.from({ length: this.#options!.parts }, () => null)
   }
 
-  /** When every part has answered a mutation that was asked after {@link mark}: how long that took, the slowest part. */
+  /**
+   * Waits until every range has acknowledged a mutation sent after {@link mark}, and returns the longest recovery time.
+   */
   async recovered(): Promise<number> {
     if (this.#gaps.includes(null)) await new Promise<void>((resolve) => (this.#whenRecovered = resolve))
     return Math.max(...(this.#gaps as number[]))
   }
 
-  /** Asks nothing more; resolves when all is answered. */
+  /** Stops sending, and resolves when no mutation is in flight. */
   async end(): Promise<void> {
     this.#ended = true
     clearInterval(this.#timer)
-    if (this.#underWay > 0) await new Promise<void>((resolve) => (this.#drained = resolve))
+    if (this.#inFlight > 0) await new Promise<void>((resolve) => (this.#drained = resolve))
   }
 
-  /** What the ranges hold against what was acknowledged. */
+  /** Compares the stored keys with the acknowledged mutations. */
   async audit(): Promise<Audit> {
     const counts = new Uint8Array(this.#numbers)
     let unknown = 0
@@ -152,7 +154,7 @@ export class Load {
   #fill(): void {
     const { rate, inFlight } = this.#options!
     const due = rate === 0 ? Number.POSITIVE_INFINITY : ((performance.now() - this.#startMs) * rate) / 1_000
-    while (!this.#ended && this.#sent < due && this.#underWay < inFlight) this.#send()
+    while (!this.#ended && this.#sent < due && this.#inFlight < inFlight) this.#send()
   }
 
   #send(): void {
@@ -168,25 +170,25 @@ export class Load {
     const key = fill ? orderedKey(number, keys) : keyOf(number)
     if (once && number >= this.#outcomes.length) this.#grow()
     const value = noiseOf(number, valueBytes)
-    this.#underWay++
+    this.#inFlight++
     const done = (error: Error | null) => {
-      this.#underWay--
+      this.#inFlight--
       const doneMs = performance.now()
       if (error === null) {
         if (once) this.#outcomes[number] = ACKNOWLEDGED
-        if (nowMs >= this.#markMs) this.#goesOn(Math.floor((key[0]! * parts) / 256), doneMs)
+        if (nowMs >= this.#markMs) this.#onRangeRecovered(Math.floor((key[0]! * parts) / 256), doneMs)
       }
       if (this.#measuring !== null) {
         this.#measuring.latencies.push(doneMs - intendedMs)
         if (error !== null) this.#measuring.failed++
       }
-      if (this.#underWay === 0 && this.#ended) this.#drained?.()
+      if (this.#inFlight === 0 && this.#ended) this.#drained?.()
       else if (rate === 0) this.#fill()
     }
     this.#client.mutateWith(key, { key, value, once }, done, { deadlineMs: DEADLINE_MS })
   }
 
-  #goesOn(part: number, nowMs: number): void {
+  #onRangeRecovered(part: number, nowMs: number): void {
     if (this.#gaps[part] !== null) return
     this.#gaps[part] = nowMs - this.#markMs
     if (!this.#gaps.includes(null)) this.#whenRecovered?.()
@@ -199,7 +201,7 @@ export class Load {
   }
 }
 
-/** What no compression makes smaller. */
+/** Incompressible bytes for the values. */
 const NOISE = randomBytes(1 << 20)
 
 function noiseOf(number: number, bytes: number): Uint8Array {
@@ -207,7 +209,7 @@ function noiseOf(number: number, bytes: number): Uint8Array {
   return new Uint8Array(NOISE.buffer, NOISE.byteOffset + at, bytes)
 }
 
-/** Numbers in a row go to all parts. */
+/** Returns the key for a number. Consecutive numbers are spread over all ranges. */
 function keyOf(number: number): Uint8Array {
   const key = Buffer.allocUnsafe(KEY_BYTES).fill(0)
   key[0] = Math.imul(number, 0x9e3779b1) >>> 24
@@ -215,7 +217,7 @@ function keyOf(number: number): Uint8Array {
   return key
 }
 
-/** All keys in order, over the whole space; none is one of {@link keyOf}. */
+/** Returns ascending keys that cover the whole key space and never collide with those of {@link keyOf}. */
 function orderedKey(number: number, keys: number): Uint8Array {
   const key = new Uint8Array(KEY_BYTES)
   key[0] = Math.floor((number * 256) / keys)

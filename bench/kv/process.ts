@@ -1,6 +1,6 @@
 /**
- * One process of a fleet: a store on RocksDB with real links, or (without a folder) a client of the others' ranges. It
- * does what its parent asks; see `fleet.ts`.
+ * One process of a fleet: a store on RocksDB with real RPC links or, without a directory, a client of the stores. Its
+ * parent controls it; see `fleet.ts`.
  *
  *     process.js name incarnation [folder]
  */
@@ -27,7 +27,7 @@ export type Client = RoutedClient<Put, number, Tally, TallyPage>
 
 const NO_RESPONSES: never[] = []
 
-/** The way of a process that holds no range: what it is asked, others must be asked. */
+/** The local transport of a process without ranges. It fails every request, so the client tries another store. */
 const NOWHERE: Transport = {
   propose: (_store, _batch, answer) => answer(notHere(), NO_RESPONSES),
   query: (_store, _request, answer) => answer(notHere(), null),
@@ -48,7 +48,7 @@ const rpc = await startRpc({
 const engine = folder === undefined ? null : await RocksEngine.open({ path: folder })
 const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
 const fatal = () => process.exit(70)
-/** To other stores. */
+/** Number of messages sent to other stores. */
 let messages = 0
 const send: typeof links.send = (to, packets) => {
   messages += packets.length
@@ -57,27 +57,27 @@ const send: typeof links.send = (to, packets) => {
 const store = engine === null ? null : new Store({ engine, storeId: name, send, fatal, ...common })
 if (store !== null) links.attach(store)
 
-let told: readonly RangeDescriptor[] = []
+let knownRanges: readonly RangeDescriptor[] = []
 let client: Client | null = null
 let load: Load | null = null
 
 const handlers = {
   address: () => `127.0.0.1:${rpc.port}`,
 
-  /** Where the others are by now. */
+  /** Sets the current addresses of the other processes. */
   peers: (addresses: Record<string, string>) => {
     for (const [node, address] of Object.entries(addresses)) {
       if (node !== name) rpc.peers.join({ node: node as HostId, address })
     }
   },
 
-  /** Opens the ranges that are in the folder, or founds them, cut at the keys of one byte. */
+  /** Opens the stored ranges, or creates them with the given split keys. */
   open: ({ cuts, stores }: { cuts: readonly (readonly number[])[]; stores: readonly string[] }) => {
     const splits = cuts.map((cut) => Uint8Array.from(cut))
     const observer = { opened() {}, applied() {}, closed() {} }
     const local = store === null ? NOWHERE : store.open(records, observer, { splits, stores })
     const codec = { encode: records.encode, decode: records.decode, values: ANSWERS }
-    const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, () => told)
+    const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, () => knownRanges)
     client = new RoutedClient({
       ...{ service: 'inbox', transport, incarnation: `${name}-${incarnation}`, ...common },
       commandBytes: ({ key, value }) => key.length + value.length,
@@ -85,16 +85,16 @@ const handlers = {
     load = new Load(client)
   },
 
-  /** As gossip would tell. */
+  /** Supplies the range descriptors, which gossip would do in a real node. */
   landscape: (descriptors: readonly RangeDescriptor[]) => {
-    told = descriptors
+    knownRanges = descriptors
   },
 
   ranges: () => store?.ranges() ?? [],
   change: ({ range, changes }: { range: string; changes: readonly ReplicaChange[] }) => store!.change(range, changes),
   transfer: ({ range, to }: { range: string; to: string }) => store!.transfer(range, to),
 
-  /** CPU of all threads since the start, in microseconds; what the disk did; what was said to others. */
+  /** Returns the totals since the start: CPU microseconds of all threads, disk syncs and batches, and messages sent. */
   figures: () => {
     const { user, system } = process.cpuUsage()
     const { syncs = 0, batches = 0 } = engine?.stats() ?? {}
@@ -111,7 +111,7 @@ const handlers = {
   end: () => load!.end(),
   audit: () => load!.audit(),
 
-  /** Ends as a node that is stopped would. */
+  /** Shuts down cleanly. */
   stop: async () => {
     await client?.close()
     await store?.close()

@@ -2,15 +2,15 @@ import type { Write } from '../../src/kv/engine/engine.ts'
 import type { Coprocessor } from '../../src/kv/range/coprocessor.ts'
 import { ByteReader, ByteWriter } from '../../src/kv/range/wire.ts'
 
-/** Puts a value. `once`: the key is new, and the range counts how often it was put. */
+/** A write of one value. With `once`, the range counts how often the key was written. */
 export interface Put {
   key: Uint8Array
-  /** Its first byte is the range's: the count. */
+  /** With `once`, the range stores the count in the first byte. */
   value: Uint8Array
   once: boolean
 }
 
-/** Counted keys of one range from `start` on. */
+/** A query for the write counts of the keys from `start` on. */
 export interface Tally {
   start: Uint8Array
   limit: number
@@ -19,11 +19,11 @@ export interface Tally {
 export interface TallyPage {
   /** Key and count. */
   found: [key: Uint8Array, count: number][]
-  /** Where the next page begins; null = that was all. */
+  /** The first key of the next page, or null if this is the last. */
   next: Uint8Array | null
 }
 
-/** Key-value records as simple as they can be: what is measured is the way to a majority's disks. */
+/** A minimal key-value coprocessor, so that the benchmark measures only replication and the disk. */
 export const records: Coprocessor<Put, number, Tally, TallyPage, null> = {
   service: 'inbox',
   version: 1,

@@ -4,7 +4,7 @@ import { cpuMicros } from '../proc.ts'
 import { Fleet, type FleetOptions, type Member } from './fleet.ts'
 import type { Audit, LoadOptions } from './load.ts'
 
-/** Says how far it is. */
+/** Prints a progress line. */
 export type Say = (line: string) => void
 
 const VALUE_BYTES = 200
@@ -24,14 +24,14 @@ export interface ThroughputOptions extends FleetOptions {
 
 export type Figures = Record<string, number | string>
 
-/** Mutations of a client beside the first store. */
-export async function throughput(options: ThroughputOptions, say: Say): Promise<Figures> {
+/** Measures the mutations of a client that runs in the first store's process. */
+export async function throughput(options: ThroughputOptions, log: Say): Promise<Figures> {
   const { rate, inFlight, warmupMs, ms, ranges } = options
   const fleet = await Fleet.start(options)
   try {
     const { calls } = fleet.stores[0]!
     await calls.call('begin', { ...LOAD, rate, inFlight, parts: ranges })
-    say(`warms up for ${warmupMs / 1_000} s`)
+    log(`warming up for ${warmupMs / 1_000} s`)
     await delay(warmupMs)
     const before = await figures(fleet)
     const measured = await calls.call('measure', { ms })
@@ -54,7 +54,7 @@ export async function throughput(options: ThroughputOptions, say: Say): Promise<
   }
 }
 
-/** What all stores have done; log entries once, not on each replica. */
+/** Returns the counters of all stores. Log entries are counted once, not per replica. */
 async function figures(fleet: Fleet) {
   const ranges = (await fleet.ranges()).get(fleet.stores[0]!)!
   const entries = ranges.reduce((sum, { index }) => sum + index, 0)
@@ -63,21 +63,24 @@ async function figures(fleet: Fleet) {
 
 export interface FailureOptions extends FleetOptions {
   rounds: number
-  /** What happens to the store that leads most. */
+  /** The failure to inject into the store that leads the most ranges. */
   failure: 'kill' | 'stop' | 'cut'
   rate: number
 }
 
 export interface Failures extends Audit {
-  /** From the failure until every range has answered a mutation that was asked after it: each round, in milliseconds. */
+  /** For each round, the time from the failure until every range had acknowledged a new mutation. */
   recoveriesMs: number[]
 }
 
-/** How long a silent store stays so, beyond what the others need. */
+/** How long a paused or partitioned store stays down after the others have recovered. */
 const SILENT_MS = 2_000
 
-/** The store that leads most fails again and again, under load; then everything acknowledged must be there, once. */
-export async function failures(options: FailureOptions, say: Say): Promise<Failures> {
+/**
+ * Repeatedly fails the store with the most leaders under load, then checks that every acknowledged write exists exactly
+ * once.
+ */
+export async function failures(options: FailureOptions, log: Say): Promise<Failures> {
   const { rounds, failure, rate, ranges } = options
   const fleet = await Fleet.start({ ...options, forwarded: failure === 'cut' })
   try {
@@ -86,13 +89,13 @@ export async function failures(options: FailureOptions, say: Say): Promise<Failu
     await calls.call('begin', { ...LOAD, rate, once: true, parts: ranges })
     for (let round = 1; round <= rounds; round++) {
       const victim = await fleet.busiest()
-      // Under load, and not at the same moment each time.
+      // Randomize the moment of the failure.
       await delay(200 + Math.random() * 300)
       await calls.call('mark', NOTHING)
       await fail(fleet, victim, failure)
       const ms = Math.round(await calls.call('recovered', NOTHING))
       recoveriesMs.push(ms)
-      say(`round ${round}: ${failure} of ${victim.name}, ${ms} ms`)
+      log(`round ${round}: ${failure} of ${victim.name}, ${ms} ms`)
       await heal(fleet, victim, failure)
       await fleet.led()
     }
@@ -118,20 +121,20 @@ async function heal(fleet: Fleet, victim: Member, failure: FailureOptions['failu
 }
 
 export interface MoveOptions extends FleetOptions {
-  /** Of the range that moves. */
+  /** Size of the range to move. */
   bytes: number
   rate: number
   /** How long the load is measured before the move. */
   beforeMs: number
 }
 
-/** Of what is put in first: larger than what is written during the move, so that filling takes no longer than needed. */
+/** Value size for the initial fill. It is larger than that of the measured load, to fill the range quickly. */
 const FILL_VALUE_BYTES = 1_024
 const SAMPLE_MS = 1_000
 const CHANGES_MAX = 100
 
-/** One large range gets a replica on a new store, and loses its first one, while mutations come in. */
-export async function move(options: MoveOptions, say: Say): Promise<{ figures: Figures; rssMib: number[][] }> {
+/** Moves one replica of a large range to a new store, under load. */
+export async function move(options: MoveOptions, log: Say): Promise<{ figures: Figures; rssMib: number[][] }> {
   const { bytes, rate, beforeMs } = options
   const fleet = await Fleet.start({ ...options, ranges: 1 })
   const rssMib: number[][] = []
@@ -143,28 +146,28 @@ export async function move(options: MoveOptions, say: Say): Promise<{ figures: F
     await calls.call('begin', fill)
     await calls.call('filled', NOTHING)
     await calls.call('end', NOTHING)
-    say(`${keys} keys of ${FILL_VALUE_BYTES} bytes are in`)
+    log(`wrote ${keys} keys of ${FILL_VALUE_BYTES} bytes`)
     await calls.call('begin', { ...LOAD, rate, once: true, parts: 1 })
     const before = await calls.call('measure', { ms: beforeMs })
-    say(`before: p99 ${before.p99} ms`)
-    const newcomer = await fleet.grow('s4')
+    log(`before: p99 ${before.p99} ms`)
+    const newStore = await fleet.grow('s4')
     const [from, leader] = await places(fleet)
     const range = 'inbox-1'
     const beganMs = performance.now()
     await calls.call('measuring', NOTHING)
-    await leader.calls.call('change', { range, changes: [{ store: newcomer.name, role: 'learner' }] })
-    await caughtUp(fleet, newcomer)
+    await leader.calls.call('change', { range, changes: [{ store: newStore.name, role: 'learner' }] })
+    await caughtUp(fleet, newStore)
     const copiedMs = performance.now() - beganMs
     const during = await calls.call('measured', NOTHING)
-    say(`copied in ${Math.round(copiedMs)} ms, p99 ${during.p99} ms`)
+    log(`copied in ${Math.round(copiedMs)} ms, p99 ${during.p99} ms`)
     await calls.call('measuring', NOTHING)
     const changes: ReplicaChange[] = [
-      { store: newcomer.name, role: 'voter' },
+      { store: newStore.name, role: 'voter' },
       { store: from.name, role: 'none' },
     ]
-    await admitted(() => leader.calls.call('change', { range, changes }))
+    await retryChange(() => leader.calls.call('change', { range, changes }))
     const after = await calls.call('measured', NOTHING)
-    say(`it votes, the old replica is gone: p99 ${after.p99} ms`)
+    log(`new replica promoted and old one removed: p99 ${after.p99} ms`)
     await calls.call('end', NOTHING)
     await fleet.agree()
     const audit = await calls.call('audit', NOTHING)
@@ -183,7 +186,7 @@ export async function move(options: MoveOptions, say: Say): Promise<{ figures: F
   }
 }
 
-/** A follower, and the leader, of the only range. */
+/** Returns a follower and the leader of the only range. */
 async function places(fleet: Fleet): Promise<[Member, Member]> {
   const all = [...(await fleet.ranges())]
   const leader = all.find(([, ranges]) => ranges[0]?.leads)!
@@ -191,19 +194,21 @@ async function places(fleet: Fleet): Promise<[Member, Member]> {
   return [follower[0], leader[0]]
 }
 
-async function caughtUp(fleet: Fleet, newcomer: Member): Promise<void> {
+async function caughtUp(fleet: Fleet, newStore: Member): Promise<void> {
   for (;;) {
     const all = await fleet.ranges()
     const most = Math.max(...[...all.values()].flat().map(({ index }) => index))
-    const own = all.get(newcomer)?.[0]?.index ?? 0
-    // It follows, as near as who has voted all the time.
+    const own = all.get(newStore)?.[0]?.index ?? 0
+    // The new replica has caught up once its lag is similar to that of the voters.
     if (own > 0 && most - own < 1_000) return
     await delay(100)
   }
 }
 
-/** A leader may not have heard yet how far the newcomer is: it is asked again, as balancers do. */
-async function admitted(change: () => Promise<void>): Promise<void> {
+/**
+ * Retries a replica change, as the balancer does, because the leader may not know yet that the learner has caught up.
+ */
+async function retryChange(change: () => Promise<void>): Promise<void> {
   for (let tries = 1; ; tries++) {
     try {
       return await change()
@@ -219,11 +224,11 @@ export interface IdleOptions extends FleetOptions {
   ms: number
 }
 
-/** What ranges cost that nobody uses: percent of a core, of all stores together and of each. */
-export async function idle(options: IdleOptions, say: Say): Promise<Figures> {
+/** Measures the CPU of idle ranges in percent of a core, in total and per store. */
+export async function idle(options: IdleOptions, log: Say): Promise<Figures> {
   const fleet = await Fleet.start(options)
   try {
-    say(`${options.ranges} ranges are led; settles for ${options.settleMs / 1_000} s`)
+    log(`${options.ranges} ranges have leaders; waiting ${options.settleMs / 1_000} s`)
     await delay(options.settleMs)
     const cpu = () => fleet.stores.map(({ pid }) => cpuMicros(pid) ?? 0)
     const before = cpu()

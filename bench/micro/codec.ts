@@ -1,10 +1,10 @@
 /**
- * What the codec's hot path costs: nanoseconds per frame, parse and write.
+ * Measures the MQTT codec's hot path, in nanoseconds per packet parsed or written.
  *
  *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/codec.js
  *
- * Chunks of 64 KiB, 64-byte payloads, as in a burst. CPU time, best of seven rounds: waiting for a core does not count,
- * caches and a core's other thread that neighbours use do.
+ * It uses 64 KiB chunks of packets with 64-byte payloads, as in a burst, and reports the best CPU time of seven rounds.
+ * Waiting for a core does not count, but contention for caches and hyperthreads does.
  */
 import mqttPacket from 'mqtt-packet'
 import {
@@ -31,8 +31,8 @@ import { copyBytes } from '../../src/mqtt/codec/varint.ts'
 const CHUNK_BYTES = 64 * 1024
 const ROUNDS = 7
 const ROUND_MS = 60
-/** Reading the CPU time is a system call. */
-const WORK_PER_LOOK = 8
+/** Iterations between two readings of the CPU time, each of which is a system call. */
+const ITERATIONS_PER_SAMPLE = 8
 
 const publish: Publish = {
   type: 'publish',
@@ -49,12 +49,12 @@ const rich: Publish = {
   properties: { payloadFormatIndicator: 1, contentType: 'application/json', userProperties: [['trace', '0123456789']] },
 }
 
-/** A chunk of whole frames. */
+/** Returns a chunk filled with copies of one packet. */
 function chunkOf(frame: Buffer): Buffer {
   return Buffer.concat(Array.from({ length: Math.floor(CHUNK_BYTES / frame.length) }, () => frame))
 }
 
-/** Prints the best round of `work`, which says how many frames it did. */
+/** Prints the best round of `work`, which returns the number of packets that it processed. */
 function measure(name: string, work: () => number): void {
   let best = Number.POSITIVE_INFINITY
   for (let round = 0; round < ROUNDS; round++) {
@@ -62,7 +62,7 @@ function measure(name: string, work: () => number): void {
     let spent = 0
     const start = process.cpuUsage()
     while (spent < ROUND_MS * 1e6) {
-      for (let i = 0; i < WORK_PER_LOOK; i++) frames += work()
+      for (let i = 0; i < ITERATIONS_PER_SAMPLE; i++) frames += work()
       const { user, system } = process.cpuUsage(start)
       spent = (user + system) * 1000
     }
@@ -74,7 +74,7 @@ function measure(name: string, work: () => number): void {
 const reader = new FrameReader(1024 * 1024)
 const view = new PublishView()
 const ack = new AckView()
-/** Keeps the optimizer from dropping what nobody reads. */
+/** Keeps the optimizer from removing unused results. */
 let sink = 0
 
 function frames(name: string, frame: Buffer, each: () => void): void {

@@ -1,6 +1,6 @@
 /**
- * Messages from one node to another without the link: CPU microseconds each, at the sender (into batches) and at the
- * receiver (from batches to the outputs of subscribers).
+ * Measures message forwarding between nodes, without the link: CPU microseconds per message to build batches at the
+ * sender, and to deliver them to subscribers' outputs at the receiver.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/deliver.js [messages]
  */
@@ -57,7 +57,10 @@ function cpuUs(): number {
   return user + system
 }
 
-/** Sends `MESSAGES` messages of 64 bytes on `topics` topics, in turns of {@link TURN}; `run` of them as they came. */
+/**
+ * Sends `MESSAGES` 64-byte messages on `topics` topics, {@link TURN} per turn. If `run` is positive, that many raw
+ * packets are forwarded together.
+ */
 function measure(what: string, topics: number, run: number): void {
   const batches: Batches = { bytes: [], messages: 0 }
   const broker = brokerTo(batches)

@@ -1,5 +1,5 @@
 /**
- * What the memory engine's tree costs among a million keys: nanoseconds of CPU an operation, bytes an entry.
+ * Measures the memory engine's tree with a million keys: CPU nanoseconds per operation, and bytes per entry.
  *
  *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/engine.js
  */
@@ -35,7 +35,9 @@ time('put, random order', COUNT, () => {
   for (const key of keys) tree.put(key, value)
 })
 const after = memory()
-console.log(`beside key and value: ${((after.used - before.used - tree.bytes) / COUNT).toFixed(0)} bytes an entry`)
+console.log(
+  `overhead beyond key and value: ${((after.used - before.used - tree.bytes) / COUNT).toFixed(0)} bytes per entry`,
+)
 console.log(`rss: ${((after.rss - before.rss - tree.bytes) / COUNT).toFixed(0)} bytes an entry`)
 time('get', COUNT, () => {
   for (const key of keys) tree.get(key)

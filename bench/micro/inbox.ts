@@ -1,6 +1,6 @@
 /**
- * What the inbox service costs on ranges in memory: inserts, and a feed from insert to sink. CPU time of the whole
- * process, so that what neighbours take of the cores does not count.
+ * Measures the inbox service on in-memory ranges: inserts, and delivery from insert to the feed's sink. It reports the
+ * process's CPU time, so other load on the machine does not count.
  *
  *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/inbox.js
  */
@@ -47,7 +47,7 @@ function message(bytes: number): Message {
   }
 }
 
-/** Inserts `count` messages, so many of them unanswered at a time. */
+/** Inserts `count` messages, with `inFlight` of them pending at a time. */
 function insert(count: number, inFlight: number, targets: readonly InsertTarget[], bytes: number): Promise<void> {
   return new Promise((resolve, reject) => {
     let sent = 0

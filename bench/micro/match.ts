@@ -1,5 +1,6 @@
 /**
- * What a match costs: bytes a filter, nanoseconds a match, and what route changes cost while topics are cached.
+ * Measures topic matching: bytes per filter, nanoseconds per match, and the cost of route changes while topics are
+ * cached.
  *
  *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/match.js [filters...]
  */
@@ -45,7 +46,7 @@ function usedBytes(): number {
   return heapUsed + external
 }
 
-/** CPU time, so that neighbours on the machine do not count. */
+/** Returns the CPU time per iteration, so that other load on the machine does not count. */
 function nanoseconds(count: number, work: () => void): number {
   const before = process.cpuUsage()
   work()
@@ -53,14 +54,14 @@ function nanoseconds(count: number, work: () => void): number {
   return Math.round(((user + system) * 1_000) / count)
 }
 
-/** Of several runs, the one that neighbours disturbed least. */
+/** Returns the fastest of several runs. */
 function best(count: number, work: () => void): number {
   let least = Number.POSITIVE_INFINITY
   for (let i = 0; i < 7; i++) least = Math.min(least, nanoseconds(count, work))
   return least
 }
 
-/** Strings as a decoder makes them: new each time, without a hash. */
+/** Returns new strings without a cached hash, like those that the decoder produces. */
 function freshTopics(total: number, count: number): string[] {
   const bytes = Buffer.from(Array.from({ length: count }, (_, i) => topicOf((i * 7_919) % total)).join('\n'))
   return bytes
@@ -130,7 +131,7 @@ function table(filters: number, cached: number): void {
   })
   const bytes = (usedBytes() - before) / cached
   const estimate = routes.stats().cacheEntries
-  // As on the hot path: each PUBLISH decodes its topic anew; what decoding costs is taken off.
+  // Decode each topic again, as the hot path does, and subtract the cost of decoding.
   const packets = keys.map((topic) => Buffer.from(topic))
   const rounds = 200_000
   const decode = () => {
@@ -168,7 +169,7 @@ function storm(routes: RouteTable, cached: number, name: string, change: (i: num
     for (let i = 0; i < count; i++) change(i)
   })
   const ended = routes.stats().invalidations - before
-  console.log(`  ${count} changes, ${cached} topics cached, ${name}: ${cost} ns each, ${ended} entries ended`)
+  console.log(`  ${count} changes, ${cached} topics cached, ${name}: ${cost} ns each, ${ended} entries invalidated`)
 }
 
 const sizes = process.argv.slice(2).map(Number)

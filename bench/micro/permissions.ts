@@ -1,5 +1,5 @@
 /**
- * What a check of a permission costs, and what an event costs of which nobody wants to know: nanoseconds.
+ * Measures an ACL check, and an event without listeners, in nanoseconds.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/permissions.js
  */
@@ -15,12 +15,12 @@ const ROUNDS = 20
 const CALLS = 20_000
 const TENANT = 'acme' as TenantId
 
-/** Of the round that neighbours disturbed least. */
+/** Returns the time per call in the fastest round. */
 function nanoseconds(work: (i: number) => boolean): number {
   let best = Number.POSITIVE_INFINITY
   for (let round = 0; round < ROUNDS; round++) {
     const before = performance.now()
-    for (let i = 0; i < CALLS; i++) if (!work(i)) throw new Error('Not what was expected')
+    for (let i = 0; i < CALLS; i++) if (!work(i)) throw new Error('Unexpected result')
     best = Math.min(best, performance.now() - before)
   }
   return Math.round((best * 1e6) / CALLS)
@@ -34,7 +34,7 @@ const bus = new EventBus({ clock: systemClock, logger: silentLogger })
 
 const figures = {
   'a check against 20 patterns': nanoseconds((i) => acl.publish(topics[i & 63]!)),
-  'an event and a drop, nobody listens': nanoseconds(() => {
+  'an event and a drop, without listeners': nanoseconds(() => {
     bus.drop('slow-consumer', TENANT, 'c', 't', 0)
     return !bus.enabled('deliver.sent')
   }),

@@ -1,6 +1,6 @@
 /**
- * What consensus costs without disks and sockets: microseconds of CPU for a proposal, all three replicas together, by
- * proposals a turn; the frame codec; and what 1,000 idle groups of three cost in a second, awake and asleep.
+ * Measures Raft without disks or sockets: CPU microseconds per proposal on three replicas at several batch sizes, the
+ * frame codec, and the cost of 1,000 idle groups before and after they quiesce.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/raft.js
  */
@@ -21,7 +21,7 @@ import {
 const CONFIG: ConfState = { ...NO_CONFIG, voters: [1, 2, 3] }
 const KEPT_ENTRIES = 2_000
 
-/** A disk that is done at once. */
+/** An in-memory log whose writes complete immediately. */
 class Log implements LogStorage {
   readonly hardState: HardState = { term: 1, vote: null, commit: 1 }
   #base = 1
@@ -59,7 +59,7 @@ class Log implements LogStorage {
   }
 }
 
-/** Three replicas whose messages arrive at once, all of a turn together. */
+/** Three replicas that exchange messages without delay, in one batch per turn. */
 class Group {
   readonly nodes: RaftNode[] = []
   readonly #logs: Log[] = []
@@ -189,7 +189,7 @@ codec('entry of 200 bytes, 100 an append', [{ group: 'inbox-1', message: append 
 codec('heartbeat, 1,000 groups a frame', beats, 1_000)
 
 const groups = Array.from({ length: 1_000 }, (_, seed) => new Group(seed))
-/** Ten ticks. */
+/** Simulates one second, which is ten ticks. */
 const second = () => {
   for (let tick = 0; tick < 10; tick++) for (const group of groups) group.tick()
 }

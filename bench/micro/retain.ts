@@ -1,6 +1,6 @@
 /**
- * What retained messages cost: time of a set, memory of a message, a walk through all of them, and the longest time
- * that one call of it keeps the thread.
+ * Measures retained messages: the time to store one, the memory per message, wildcard scans, and the longest time that
+ * the event loop is blocked.
  *
  *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/retain.js [--rocksdb] [messages...]
  */
@@ -80,7 +80,7 @@ async function walk(retain: Retain, filter: string): Promise<{ messages: number;
   }
 }
 
-/** On a folder of its own, which stays for a look at it. */
+/** Opens the engine. RocksDB gets a temporary directory, which is kept for inspection. */
 async function openEngine(rocksdb: boolean): Promise<Engine> {
   if (!rocksdb) return new MemoryEngine()
   const { RocksEngine } = await import('../../src/kv/engine/rocksdb/engine.ts')
@@ -138,7 +138,7 @@ async function measure(count: number, rocksdb: boolean): Promise<void> {
     while (retain.stats().topics === count) await turns()
     while (retain.stats().topics !== count) await turns()
   })
-  console.log(`  books after a split ${Math.round(cpuMs() - split)} ms CPU, longest turn ${turn.toFixed(1)} ms`)
+  console.log(`  index after a split ${Math.round(cpuMs() - split)} ms CPU, longest turn ${turn.toFixed(1)} ms`)
   const cleared = cpuMs()
   const clearTurn = await longestTurn(async () => {
     await retain.expire(TENANT, 0)

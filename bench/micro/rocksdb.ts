@@ -1,9 +1,9 @@
 /**
- * What an engine does on this disk: durable puts by writers in flight, batches, reads, scans, restart.
+ * Measures a storage engine on this disk: durable puts at several concurrencies, batches, reads, scans and restart.
  *
  *   npx tsc -p bench/tsconfig.json; node --expose-gc build/dev/bench/micro/rocksdb.js [folder [lmdb]]
  *
- * Takes about half a minute and up to 1 GB of the folder, which is removed at the end.
+ * It takes about half a minute and up to 1 GB of disk space, which is freed at the end.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -65,7 +65,7 @@ async function writeRound(name: string, writers: number, size: number): Promise<
   )
 }
 
-/** Everything is there once, and nothing else. */
+/** Writes every key once. */
 async function fill(): Promise<void> {
   next = 0
   const start = performance.now()
@@ -105,7 +105,7 @@ async function restart(): Promise<void> {
   console.log(`restart: ${(performance.now() - start).toFixed(0)} ms; log ${logMebibytes()} MiB`)
 }
 
-/** CPU time of this thread alone: RocksDB compacts meanwhile. Linux only. */
+/** Returns the CPU time of the main thread only, to exclude RocksDB's background compaction. Linux only. */
 function threadNs(): number {
   return Number(readFileSync(`/proc/self/task/${process.pid}/schedstat`, 'latin1').split(' ')[0])
 }

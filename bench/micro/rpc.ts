@@ -1,9 +1,10 @@
 /**
- * Links between two processes over loopback, and calls within one: messages a second and CPU microseconds each.
+ * Measures RPC between two processes over loopback, and within one process: messages per second and CPU microseconds
+ * each.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/rpc.js [seconds]
  *
- * Started with `serve` it is the other process.
+ * With the argument `serve`, it runs as the receiving process.
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
@@ -77,7 +78,7 @@ interface Figures {
   cpuUs: number
 }
 
-function ask(child: ChildProcess): Promise<Figures> {
+function readStatistics(child: ChildProcess): Promise<Figures> {
   return new Promise((resolve) => {
     child.once('message', (figures) => resolve(figures as Figures))
     child.send('figures')
@@ -106,20 +107,20 @@ async function measure(ms: number): Promise<void> {
   rpc.close()
 }
 
-/** Prints what one run costs on both sides. `run` gives how many there were. */
+/** Prints the rate and both sides' CPU cost for one run. `run` returns the number of operations. */
 async function report(child: ChildProcess, what: string, run: () => Promise<number>): Promise<void> {
-  const before = await ask(child)
+  const before = await readStatistics(child)
   const startUs = cpuUs()
   const startMs = performance.now()
   const count = await run()
   const seconds = (performance.now() - startMs) / 1_000
   const ownUs = (cpuUs() - startUs) / count
-  const peerUs = ((await ask(child)).cpuUs - before.cpuUs) / count
+  const peerUs = ((await readStatistics(child)).cpuUs - before.cpuUs) / count
   const rate = Math.round(count / seconds).toLocaleString('en')
   console.log(`${what.padEnd(44)} ${rate.padStart(10)}/s  ${ownUs.toFixed(2)} + ${peerUs.toFixed(2)} us CPU each`)
 }
 
-/** As many as the link takes; counted when acknowledged. */
+/** Sends as fast as the link accepts, waits for the acknowledgements, and returns the number sent. */
 async function flood(
   peers: Peers,
   channel: MessageChannel<Uint8Array>,
@@ -133,7 +134,7 @@ async function flood(
     if (peers.bufferedBytes(B, channel.kind) < 4 * 1024 * 1024) {
       for (let i = 0; i < perTurn; i++) if (peers.send(B, channel, message) === 'accepted') sent++
       await new Promise((resolve) => setImmediate(resolve))
-      // Waiting must not cost CPU: it would count as the messages'.
+      // Sleep instead of spinning, or the waiting would count as CPU time of the messages.
     } else await new Promise((resolve) => setTimeout(resolve, 1))
   }
   while (peers.bufferedBytes(B, channel.kind) > 0) await new Promise((resolve) => setTimeout(resolve, 1))

@@ -1,6 +1,6 @@
 /**
- * One scrape of a node with a thousand busy tenants: milliseconds in all, the longest that anything else had to wait,
- * and the size of the answer.
+ * Measures one scrape of a node with a thousand busy tenants: the total time, the longest event loop stall, and the
+ * response size.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrape.js [tenants]
  */
@@ -34,14 +34,14 @@ function busyTenants(): TenantTraffic {
   return tenants
 }
 
-/** The longest time between two turns of the event loop while `work` is under way. */
+/** Returns the longest event loop turn while `work` is pending. */
 async function longestTurn(work: Promise<unknown>): Promise<number> {
-  let under = true
+  let pending = true
   void work.finally(() => {
-    under = false
+    pending = false
   })
   let longest = 0
-  for (let last = performance.now(); under; ) {
+  for (let last = performance.now(); pending; ) {
     await new Promise((resolve) => setImmediate(resolve))
     const now = performance.now()
     longest = Math.max(longest, now - last)

@@ -1,5 +1,5 @@
 /**
- * What a command costs on its way through client, store, range and memory engine and back, by commands a turn.
+ * Measures the round trip of a command through the client, store, range and memory engine, at several batch sizes.
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/store.js
  */

@@ -1,10 +1,10 @@
 /**
- * An experiment, not a broker: the least work that forwards QoS 0 by exact topic, to show how fast the load
- * generator can go. It checks nothing, bounds nothing, and knows CONNECT, SUBSCRIBE and PUBLISH only.
+ * A minimal QoS 0 forwarder that shows how fast the load generator can go. It is not a real broker: it matches only
+ * exact topics, has no validation or limits, and handles only CONNECT, SUBSCRIBE and PUBLISH.
  * `node ceiling.js <port>`
  *
- * Neighbouring frames of one chunk with the same topic are forwarded as one byte range; each socket is written
- * once per event-loop turn.
+ * Consecutive packets with the same topic are forwarded as one byte range, and each socket is written once per event
+ * loop turn.
  */
 import { createServer, type Socket } from 'node:net'
 
