@@ -50,7 +50,7 @@ async function measure(load: Load): Promise<string> {
   const pairs = plain.map(({ receivedPerSecond }, i) => 1 - watched[i]!.receivedPerSecond / receivedPerSecond)
   const cost = median(pairs)
   const verdict = `throughput is ${figure(cost * 100)} % lower (median of ${load.rounds}); goal at most ${goalShare * 100} %`
-  const rows = [row('nothing', plain), row('with all', watched)]
+  const rows = [row('without', plain), row('with all', watched)]
   return `${table(['', 'msg/s', 'CPU us'], rows)}\n${verdict}: ${cost <= goalShare ? 'met' : 'missed'}`
 }
 

@@ -12,8 +12,8 @@ const LOCK = resolve('node_modules/.flockmq-build')
 const LOCK_MS_MAX = 60_000
 
 /**
- * The path of the built command line, built again where a source is newer. Tests that start real processes begin
- * with `await builtMain()`; of several test files only one builds.
+ * Returns the path of the built program, rebuilding it if a source is newer. Tests that start real processes begin with
+ * `await builtMain()`. A lock ensures that only one test file builds.
  */
 export function builtMain(): Promise<string> {
   return built(MAIN, ['.build.js'], ['src'])
@@ -24,29 +24,29 @@ export async function builtTypes(): Promise<void> {
   await built(TYPES, [...compiler('tsconfig.json'), '--declaration', '--emitDeclarationOnly'], ['src'])
 }
 
-/** The path of a process of the fleet in `bench/kv`, with all that it needs. */
+/** Builds and returns the path of the `bench/kv` store process. */
 export function builtFleet(): Promise<string> {
   return built(FLEET, compiler('bench/tsconfig.json'), ['src', 'bench'])
 }
 
-/** The folder of all modules of `src`, each a file of its own: for processes that need some of them. */
+/** Builds `src` as one file per module and returns the directory, for child processes that import single modules. */
 export async function builtModules(): Promise<string> {
   await builtFleet()
   return MODULES
 }
 
-/** The path of `npm run cluster`, with the command line that it starts. */
+/** Builds the program and the script behind `npm run cluster`, and returns the script's path. */
 export async function builtCluster(): Promise<string> {
   await builtMain()
   return built(CLUSTER, compiler('deploy/local/tsconfig.json'), ['deploy/local'])
 }
 
-/** Errors of types are the check's business: the compiler writes its output in spite of them. */
+/** Returns the arguments that run tsc. It emits output despite type errors, which the type check reports separately. */
 function compiler(project: string): string[] {
   return ['node_modules/typescript/bin/tsc', '-p', project, '--noCheck']
 }
 
-/** @param builder arguments of node that write the program */
+/** @param builder the Node.js arguments that build the program */
 async function built(program: string, builder: readonly string[], sources: readonly string[]): Promise<string> {
   while (!takeLock()) await delay(50)
   try {
@@ -67,7 +67,8 @@ function takeLock(): boolean {
     mkdirSync(LOCK)
     return true
   } catch {
-    // An old one was left by a run that was killed. One that is gone was given back just now, and may be another's already.
+    // Only remove a stale lock from a killed run. A missing lock was just released, and another process may already
+    // have taken it.
     const takenMs = statSync(LOCK, { throwIfNoEntry: false })?.mtimeMs
     if (takenMs !== undefined && Date.now() - takenMs > LOCK_MS_MAX) dropLock()
     return false

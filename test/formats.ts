@@ -3,38 +3,38 @@ import { ANSWERS } from '../src/kv/store/transport/response-codec.ts'
 import type { Codec } from '../src/rpc/index.ts'
 
 /**
- * Bytes that one build writes and another one reads, older or newer, on another node or later on the same disk.
+ * Freezes the byte formats that different releases exchange over the network or on disk.
  *
- * Where such a test fails, the layout has changed, and nodes of this build and of others misunderstand each other. Never
- * put the new bytes in place of the old ones. Fields that older builds can leave out may come at the end; else the new layout
- * gets a new version, and is written only behind a gate, when all nodes can read it: see src/kv/meta/README.md. The old
- * bytes stay here, with `encode` null, for as long as they may be on a disk or on their way.
+ * If such a test fails, a format has changed, and this build cannot work with others. Never replace the expected bytes.
+ * A field that older releases can ignore may be appended. Any other change needs a new format version, written only
+ * behind a feature gate once all nodes can read it (see docs/upgrading.md). Keep the old bytes here, with `encode`
+ * null, for as long as they can exist on a disk or on the wire.
  */
 const ADVICE =
-  'Other builds have this layout: give the new one a new version and a gate, never new bytes to the old one'
+  'Other releases use this format. Do not change these bytes: add a new format version behind a feature gate'
 
 export interface Format<Value> {
-  /** Null: this build only reads it. */
+  /** Null if this build only reads the format. */
   encode: ((value: Value) => Uint8Array) | null
-  /** Null: nobody reads it back, as with a hash that all nodes must agree on. */
+  /** Null if the bytes are never decoded, such as a hash that all nodes must agree on. */
   decode: ((bytes: Uint8Array) => unknown) | null
 }
 
-/** For each type of a union one value and its bytes: a new type does not compile without them. */
+/** One sample and its bytes for each member of a union, so that adding a member without a sample fails to compile. */
 export type EachType<Union extends { type: string }> = {
   [Type in Union['type']]: [value: Union & { type: Type }, bytes: string]
 }
 
 /**
- * A test for each of the samples: a value without defaults, and its bytes in hexadecimal with spaces as you like, or as text
- * where they are JSON.
+ * Defines one test per sample. A sample is a value without default fields, and its bytes in hexadecimal (spaces
+ * allowed) or, for JSON, as text.
  */
 export function frozen<Value>(
   what: string,
   format: Format<Value>,
   samples: Readonly<Record<string, readonly [value: Value, bytes: string]>>,
 ): void {
-  test.each(Object.entries(samples))(`${what}: the bytes of "%s" are what other builds know`, (_, [value, bytes]) => {
+  test.each(Object.entries(samples))(`${what}: the encoding of "%s" is unchanged`, (_, [value, bytes]) => {
     expectFrozen(value, bytes, format)
   })
 }
@@ -46,7 +46,7 @@ export function expectFrozen<Value>(value: Value, known: string, { encode, decod
   if (decode !== null) expect(withBytes(decode(bytes)), ADVICE).toEqual(withBytes(value))
 }
 
-/** Whether bytes are a Buffer makes no difference here. */
+/** Normalizes Buffers and Uint8Arrays, so that they compare as equal. */
 function withBytes(value: unknown): unknown {
   if (value instanceof Uint8Array) return new Uint8Array(value)
   if (Array.isArray(value)) return value.map(withBytes)
@@ -54,7 +54,7 @@ function withBytes(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value as object).map(([name, each]) => [name, withBytes(each)]))
 }
 
-/** What travels on a channel of rpc. */
+/** Adapts an RPC channel's codec to a Format. */
 export function onChannel<Value>({ bytes, write, read }: Codec<Value>): Format<Value> {
   const encode = (value: Value) => {
     const target = Buffer.alloc(bytes(value))
@@ -64,7 +64,7 @@ export function onChannel<Value>({ bytes, write, read }: Codec<Value>): Format<V
   return { encode, decode: (source) => read(Buffer.from(source)) }
 }
 
-/** What a service asks its ranges and what they answer: the names of the fields are a part of the format. */
+/** The encoding of range queries and their results. Field names are part of this format. */
 export const STRUCTURED: Format<unknown> = {
   encode: (value) => ANSWERS.encode([value]),
   decode: (bytes) => ANSWERS.decode(bytes)[0],

@@ -3,11 +3,10 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 
 /**
- * Golden scripts: stories of a machine in plain text. A block is one or more command lines, `----`, and what the
- * machine answered; `#` begins a comment that tells the story. Run with UPDATE=1 to write the answers anew, then read
- * the difference: the file is the specification.
+ * Runs golden scripts, which specify a state machine in plain text. A block is one or more command lines, `----`, and
+ * the expected output. `#` starts a comment. Run with UPDATE=1 to rewrite the expected output, then review the diff.
  *
- * @param interpreter makes the interpreter of one file: it takes a command line and returns the answer's lines
+ * @param interpreter creates the interpreter for one file, which takes a command line and returns its output lines
  */
 export function goldenScripts(folder: string, interpreter: () => (command: string) => string[]): void {
   for (const name of readdirSync(folder).filter((file) => file.endsWith('.txt'))) {
@@ -41,7 +40,7 @@ function replay(text: string, run: (command: string) => string[]): string {
   return out.join('\n')
 }
 
-/** `name key=value flag` as a name and its options; values of digits are numbers. */
+/** Parses `name key=value flag` into a name and options. Values made of digits become numbers. */
 export function parseCommand(line: string): { name: string; options: Record<string, string | number | true> } {
   const [name = '', ...words] = line.split(' ')
   const options: Record<string, string | number | true> = {}

@@ -128,8 +128,7 @@ class HttpConnection {
     if (body < 4) return
     const length = Number(/content-length: (\d+)/i.exec(this.#text)?.[1])
     if (this.#text.length < body + length) return
-    if (!this.#text.startsWith('The broker rejected the request: ${this.#text}'))
-      throw new Error(`The broker refuses: ${this.#text}`)
+    if (!this.#text.startsWith('HTTP/1.1 200')) throw new Error(`The broker rejected the request: ${this.#text}`)
     this.#text = ''
     this.answered++
     this.#latency.record(this.#sentAt, clockMicros())

@@ -94,7 +94,7 @@ export function clusterCommands(parent: Command): void {
       .action(async (given: Given) => await run(each, given))
   }
   common(cluster.command('start').description('measure the time from process start until all nodes are ready'))
-    .option('--rounds <n>', 'starts', number, 3)
+    .option('--rounds <n>', 'number of starts', number, 3)
     .action(async (given: Given) => {
       for (let i = 0; i < given.rounds; i++) show(await start(flockOf(given)))
     })
@@ -123,7 +123,7 @@ async function run({ name, scenario, defaults, kill = false }: Scenario, given: 
 
 function common(command: Command): Command {
   return command
-    .option('--nodes <n>', 'processes', number, 3)
+    .option('--nodes <n>', 'number of nodes', number, 3)
     .option('--set <key=value>', 'setting for all nodes (repeatable)', (value, all: string[]) => [...all, value], [])
     .option('--cpu-prof <folder>', 'write a CPU profile of each process to this directory')
     .option('--quiet', 'do not print progress')

@@ -48,7 +48,7 @@ export function rangesCommands(parent: Command): void {
         .choices(['kill', 'stop', 'cut'])
         .default('kill'),
     )
-    .option('--rounds <n>', 'failures', number, 50)
+    .option('--rounds <n>', 'number of failures', number, 50)
     .option('--rate <n>', 'mutations per second', number, 1_000)
     .action(async (given: Given) => {
       const { rounds, failure, rate } = given

@@ -69,7 +69,7 @@ test('a request has a User-Agent, and the credentials of the URL as Basic authen
 test('errors name the host and no secret', async () => {
   const { host } = await serve((request) => request.socket.destroy())
   await expect(clientOf(`http://me:hunter2@${host}/hunter2?t=hunter2`).call(null)).rejects.toMatchObject({
-    message: `Cannot ask ${host}: ECONNRESET`,
+    message: `Cannot call ${host}: ECONNRESET`,
   })
   expect(() => clientOf('http://me:hunter2/@host')).toThrow(
     expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.not.stringContaining('hunter2') }),
@@ -129,7 +129,7 @@ describe('proxy variables', () => {
     expect(proxyFor(new URL(url), variables)?.hostname ?? null).toBe(proxy)
   })
 
-  test('an unusable one is named without its value', () => {
+  test('an invalid proxy variable is reported without its value', () => {
     expect(() => proxyFor(new URL('https://a.test'), { https_proxy: 'socks5://me:hunter2@proxy.test' })).toThrow(
       /^The environment variable https_proxy is not an http or https URL: correct it, or add a.test to NO_PROXY$/,
     )
@@ -162,7 +162,7 @@ describe('proxy variables', () => {
     })
     const call = clientOf('https://me:pass@hooks.test/a', { HTTPS_PROXY: `http://you:word@${host}` }).call('{}')
     await expect(call).rejects.toThrow(
-      `Cannot ask hooks.test through the proxy ${host}: UNABLE_TO_VERIFY_LEAF_SIGNATURE`,
+      `Cannot call hooks.test through the proxy ${host}: UNABLE_TO_VERIFY_LEAF_SIGNATURE`,
     )
     expect(requests).toMatchObject([{ url: 'hooks.test:443', headers: { 'proxy-authorization': basic('you:word') } }])
     expect(requests[0]!.headers).not.toHaveProperty('authorization')

@@ -75,7 +75,7 @@ const good: [ScalarOption, unknown, unknown][] = [
   [list, '[]', []],
   [roles, 'mqtt,dist', ['mqtt', 'dist']],
 ]
-test.each(good)('%j takes %j as %j', (spec, raw, value) => {
+test.each(good)('%j parses %j as %j', (spec, raw, value) => {
   expect(parseOption(spec, raw)).toEqual({ ok: true, value })
 })
 

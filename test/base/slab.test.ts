@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { SLAB_PART_BYTES_MAX, Slab } from '../../src/base/slab.ts'
 
-test('parts are zeroed, and no byte belongs to two of them', () => {
+test('allocations are zeroed and do not overlap', () => {
   const slab = new Slab()
   const parts = Array.from({ length: 200 }, (_, i) => {
     const part = slab.allocate(i * 25)
@@ -11,13 +11,13 @@ test('parts are zeroed, and no byte belongs to two of them', () => {
   expect(parts.filter((part, i) => part.some((byte) => byte !== i))).toEqual([])
 })
 
-test('short ones share their memory, long ones have their own', () => {
+test('small allocations share a buffer, and large ones have their own', () => {
   const slab = new Slab()
   expect(slab.allocate(1).buffer).toBe(slab.allocate(SLAB_PART_BYTES_MAX).buffer)
   expect(slab.allocate(SLAB_PART_BYTES_MAX + 1).buffer.byteLength).toBe(SLAB_PART_BYTES_MAX + 1)
 })
 
-test.each([3, SLAB_PART_BYTES_MAX + 1])('a copy of %i bytes stays as it was', (length) => {
+test.each([3, SLAB_PART_BYTES_MAX + 1])('a copy of %i bytes is independent of its source', (length) => {
   const source = Buffer.alloc(length, 7)
   const copy = new Slab().copy(source)
   source.fill(0)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Roster } from '../../src/base/slot-list.ts'
 
-test('a roster may be gone through while it changes', () => {
+test('a slot list can be modified during iteration', () => {
   const roster = new Roster<{ name: string }>()
   const [, removeB] = ['a', 'b', 'c'].map((name) => roster.add({ name }))
   const seen: string[] = []

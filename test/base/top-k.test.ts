@@ -18,7 +18,7 @@ const TEXTS = [
   'a\u{1f426}',
 ]
 
-test('the order is that of the bytes of UTF-8', () => {
+test('strings are ordered by their UTF-8 bytes', () => {
   for (const a of TEXTS) {
     for (const b of TEXTS) {
       const bytes = Buffer.compare(Buffer.from(a), Buffer.from(b))
@@ -28,7 +28,7 @@ test('the order is that of the bytes of UTF-8', () => {
   }
 })
 
-test.each([1, 3, 100])('the first %d of many, whatever their order', (most) => {
+test.each([1, 3, 100])('returns the %d smallest strings for any input order', (most) => {
   const random = seededRandom(7)
   const all = Array.from({ length: 500 }, (_, i) => `c${String(i).padStart(3, '0')}`)
   const shuffled = all.map((text) => ({ text, at: random.below(1e9) })).sort((a, b) => a.at - b.at)
@@ -39,7 +39,7 @@ test.each([1, 3, 100])('the first %d of many, whatever their order', (most) => {
   }
 })
 
-test('whether there are more', () => {
+test('reports whether strings were dropped', () => {
   const first = new FirstTexts(2)
   first.add('b')
   first.add('a')

@@ -30,7 +30,7 @@ describe('topic filters', () => {
     ...['$oshare/g', '$oshare//a', '$oshare/g/', '$share/g\0/a', '$share/g/$share/h/a', '$oshare/g/$share/h/a'],
   ])('refuses %j', (filter) => expect(isValidTopicFilter(filter)).toBe(false))
 
-  test('takes shared filters apart', () => {
+  test('parses shared filters', () => {
     expect(parseSharedFilter('$share/g/a/b')).toEqual({ group: 'g', filter: 'a/b', ordered: false })
     expect(parseSharedFilter('$oshare/g1//#')).toEqual({ group: 'g1', filter: '/#', ordered: true })
     for (const filter of ['a/b', '$share', '$share/g', '$share//a', '$SHARE/g/a', 'x$share/g/a']) {
@@ -38,7 +38,7 @@ describe('topic filters', () => {
     }
   })
 
-  test('knows wildcards', () => {
+  test('detects wildcards', () => {
     expect(['a', 'a/b', ''].map(hasWildcard)).toEqual([false, false, false])
     expect(['+', 'a/#', 'a/+/b'].map(hasWildcard)).toEqual([true, true, true])
   })
@@ -85,7 +85,7 @@ describe('matching', () => {
     ['a', 'ab'],
   ])('%s does not match %s', (filter, topic) => expect(topicMatches(filter, topic)).toBe(false))
 
-  test('agrees with a match level by level', () => {
+  test('agrees with a level-by-level reference matcher', () => {
     const level = fc.constantFrom('', 'a', 'b', 'ab', '$s', '+')
     const filters = fc
       .tuple(fc.array(level, { minLength: 1, maxLength: 4 }), fc.boolean())

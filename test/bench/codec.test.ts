@@ -17,7 +17,7 @@ import {
   writeAck,
 } from '../../bench/generator/codec.ts'
 
-/** As mqtt-packet understands it. */
+/** Decodes the bytes with mqtt-packet. */
 function decode(bytes: Uint8Array, protocolVersion: number): Packet[] {
   const packets: Packet[] = []
   const decoder = parser({ protocolVersion })
@@ -107,7 +107,7 @@ test('acks', () => {
   ])
 })
 
-test('a ring goes round its topics, stamps in place and numbers packets past 65535', () => {
+test('a ring cycles through its topics, stamps in place and wraps packet ids at 65535', () => {
   for (const version of [4, 5] as const) {
     const ring = new PublishRing({
       version,
@@ -137,44 +137,47 @@ test('a ring goes round its topics, stamps in place and numbers packets past 655
   }
 })
 
-test('a ring of large messages stays within its bytes', () => {
+test('a ring of large messages stays within its size limit', () => {
   const big = { version: 4, qos: 0, retain: false, payloadBytes: 100_000, publisher: 0, topics: ['t'] } as const
   expect(new PublishRing({ ...big, slotsMin: 64 }).slots).toBe(2)
 })
 
-test.each([4, 5] as const)('a stream of every kind cut at every byte is reported once, level %i', (version) => {
-  const options = { protocolVersion: version }
-  const properties = version === 5 ? { properties: { contentType: 'x'.repeat(200) } } : {}
-  const base = { cmd: 'publish', topic: 'a/b', dup: false, retain: false } as const
-  const packets: Packet[] = [
-    { cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent: false } as Packet,
-    { ...base, qos: 0, payload: 'zero' },
-    { ...base, qos: 1, messageId: 515, payload: 'one', dup: true, ...properties },
-    { ...base, qos: 2, messageId: 4, payload: 'y'.repeat(300) },
-    { cmd: 'puback', messageId: 9 },
-    { cmd: 'pubrel', messageId: 10 },
-    { cmd: 'pingresp' },
-  ]
-  const stream = Buffer.concat(packets.map((packet) => generate(packet, options)))
-  const expected = [
-    `control 2 ${version === 5 ? 3 : 2}`,
-    'publish 30 0 zero',
-    'publish 3a 515 one',
-    `publish 34 4 ${'y'.repeat(300)}`,
-    'ack 4 9',
-    'ack 6 10',
-    'control 13 0',
-  ]
-  for (let cut = 0; cut <= stream.length; cut++) {
-    const recorder = new Recorder(stream)
-    const rest = scan(stream, 0, cut, version === 5, recorder)
-    expect(rest).toBeLessThanOrEqual(cut)
-    expect(scan(stream, rest, stream.length, version === 5, recorder)).toBe(stream.length)
-    expect(recorder.seen).toEqual(expected)
-  }
-})
+test.each([4, 5] as const)(
+  'each packet is reported once wherever the stream is split, protocol level %i',
+  (version) => {
+    const options = { protocolVersion: version }
+    const properties = version === 5 ? { properties: { contentType: 'x'.repeat(200) } } : {}
+    const base = { cmd: 'publish', topic: 'a/b', dup: false, retain: false } as const
+    const packets: Packet[] = [
+      { cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent: false } as Packet,
+      { ...base, qos: 0, payload: 'zero' },
+      { ...base, qos: 1, messageId: 515, payload: 'one', dup: true, ...properties },
+      { ...base, qos: 2, messageId: 4, payload: 'y'.repeat(300) },
+      { cmd: 'puback', messageId: 9 },
+      { cmd: 'pubrel', messageId: 10 },
+      { cmd: 'pingresp' },
+    ]
+    const stream = Buffer.concat(packets.map((packet) => generate(packet, options)))
+    const expected = [
+      `control 2 ${version === 5 ? 3 : 2}`,
+      'publish 30 0 zero',
+      'publish 3a 515 one',
+      `publish 34 4 ${'y'.repeat(300)}`,
+      'ack 4 9',
+      'ack 6 10',
+      'control 13 0',
+    ]
+    for (let cut = 0; cut <= stream.length; cut++) {
+      const recorder = new Recorder(stream)
+      const rest = scan(stream, 0, cut, version === 5, recorder)
+      expect(rest).toBeLessThanOrEqual(cut)
+      expect(scan(stream, rest, stream.length, version === 5, recorder)).toBe(stream.length)
+      expect(recorder.seen).toEqual(expected)
+    }
+  },
+)
 
-test('a v5 ack with a failing reason code says so, one with 0x10 does not', () => {
+test('a v5 ack with a failure code is reported as failed, and one with 0x10 is not', () => {
   const bytes = Buffer.from([0x40, 3, 0, 1, 0x97, 0x40, 3, 0, 2, 0x10, 0x50, 4, 0, 3, 0x80, 0])
   const recorder = new Recorder(bytes)
   scan(bytes, 0, bytes.length, true, recorder)
@@ -186,7 +189,7 @@ test('a remaining length of five bytes is refused', () => {
   expect(() => scan(bytes, 0, bytes.length, false, new Recorder(bytes))).toThrow('more than four bytes')
 })
 
-test('Receive Maximum is found behind any other CONNACK property', () => {
+test('Receive Maximum is found after any other CONNACK property', () => {
   const properties = {
     sessionExpiryInterval: 1,
     maximumQoS: 1,

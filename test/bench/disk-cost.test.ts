@@ -15,7 +15,7 @@ test('a metric is the sum over its labels', () => {
   expect(metricOf(page, 'flockmq_absent')).toBeNull()
 })
 
-test('a session that gets every third message has no gaps, and notices one', () => {
+test('a strided tracker accepts every third message and detects a gap', () => {
   const tracker = new StridedTracker(3)
   for (const sequence of [1, 4, 7]) tracker.accept(sequence)
   expect([tracker.received, tracker.duplicated, tracker.outOfOrder]).toEqual([3, 0, 0])

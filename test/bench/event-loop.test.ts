@@ -12,7 +12,7 @@ function brokerAt(apiPort: number) {
   return { target: { host: '127.0.0.1', port: 0, pid: 0, apiPort, folder: null }, stop: () => Promise.resolve() }
 }
 
-test('the page is read twice, and the second reading, near the end, is the figure', async () => {
+test('the metrics are scraped twice, and the second scrape gives the result', async () => {
   let readings = 0
   const server = createServer((_request, response) => {
     readings++
@@ -26,7 +26,7 @@ test('the page is read twice, and the second reading, near the end, is the figur
   server.close()
 })
 
-test('a broker without a page, or whose page does not answer, has no figure', async () => {
+test('there is no result if the broker has no metrics or does not respond', async () => {
   for (const port of [0, 1]) {
     const watch = watchEventLoop(brokerAt(port), spec)
     for (let at = 1; at <= 11; at++) watch.onLine(line(at))

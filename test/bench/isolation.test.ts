@@ -2,18 +2,18 @@ import { expect, test } from 'vitest'
 import { compare } from '../../bench/isolation.ts'
 import type { Second } from '../../bench/probe.ts'
 
-/** `count` seconds of 1,000 messages that take 200 µs, but for `slow` of each. */
+/** Returns `count` seconds of 1,000 messages each. They take 200 µs, except for `slow` per second. */
 function seconds(count: number, { slow = 0, stolen = false } = {}): Second[] {
   const micros = Array.from({ length: 1_000 }, (_, i) => (i < slow ? 2_000 : 200))
   return Array.from({ length: count }, () => ({ micros, stolen }))
 }
 
-test('one bad second in ten decides the p99, although most are as good as alone', () => {
+test('one slow second in ten determines the p99', () => {
   const beside = [...seconds(9), ...seconds(1, { slow: 150 })]
   expect(compare({ alone: seconds(10), beside })).toMatchObject({ ratio: 10, verdict: 'missed' })
 })
 
-test('seconds of which the host took something do not count, and are told', () => {
+test('seconds with CPU steal time are excluded and reported', () => {
   const beside = [...seconds(9), ...seconds(1, { slow: 150, stolen: true })]
   expect(compare({ alone: seconds(10), beside })).toMatchObject({
     ratio: 1,
@@ -23,12 +23,12 @@ test('seconds of which the host took something do not count, and are told', () =
   })
 })
 
-test('a host that was bad while the tenant was alone hides nothing', () => {
+test('steal time in the baseline does not hide a regression', () => {
   const alone = [...seconds(9), ...seconds(1, { slow: 150, stolen: true })]
   expect(compare({ alone, beside: seconds(10, { slow: 15 }) })).toMatchObject({ ratioOfAll: 1, verdict: 'missed' })
 })
 
-test.each([3, 0])('with %i whole seconds of ten there is no verdict', (whole) => {
+test.each([3, 0])('there is no verdict with only %i undisturbed seconds out of ten', (whole) => {
   const few = [...seconds(whole), ...seconds(10 - whole, { stolen: true })]
   expect(compare({ alone: few, beside: seconds(10) }).verdict).toBe('host too noisy')
   expect(compare({ alone: seconds(10), beside: few }).verdict).toBe('host too noisy')

@@ -1,4 +1,4 @@
-/** A client connection of the generator against a server that answers in pieces of any size. */
+/** Tests the load generator's connection against a server that sends its bytes in chunks of any size. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { afterEach, expect, test, vi } from 'vitest'
@@ -23,7 +23,7 @@ async function listen(serve: (socket: Socket) => void): Promise<LinkOptions> {
   return { host: '127.0.0.1', port, version: 4, clientId: 'c' }
 }
 
-/** Waits up to 5 s, on a busy machine too. */
+/** Retries the check for up to 5 s. */
 function eventually(check: () => void): Promise<void> {
   return vi.waitFor(check, { timeout: 5000, interval: 5 })
 }
@@ -40,7 +40,7 @@ function messages(count: number, payloadBytes: number): Buffer {
   return Buffer.concat(frames)
 }
 
-/** Writes in pieces, each when the one before is on its way. */
+/** Writes the bytes in chunks, each after the previous one has been sent. */
 async function writePieces(socket: Socket, bytes: Buffer, size: number): Promise<void> {
   socket.setNoDelay(true)
   for (let at = 0; at < bytes.length; at += size) {
@@ -51,7 +51,7 @@ async function writePieces(socket: Socket, bytes: Buffer, size: number): Promise
 test.each([
   ['small messages in pieces of 7 bytes', 40, 16, 7],
   ['messages of 60 KiB in pieces of 10,000 bytes', 12, 60_000, 10_000],
-  ['messages longer than the room for a cut packet', 4, 900_000, 300_000],
+  ['messages larger than the space for a partial packet', 4, 900_000, 300_000],
 ])('%s arrive once and in order', async (_name, count, payloadBytes, size) => {
   const stream = messages(count, payloadBytes)
   const options = await listen((socket) => void writePieces(socket, Buffer.concat([connack, stream]), size))
@@ -98,7 +98,7 @@ test('a publisher keeps within its window of unacknowledged messages, and stops 
   await sender.close()
 })
 
-test('the open loop sends at once, whatever is unanswered, with the intended time in the message', async () => {
+test('the open loop does not wait for acks, and stamps the scheduled send time', async () => {
   const stamps: number[] = []
   const options = await listen((accepted) => {
     accepted.on('data', (data) => {
@@ -130,7 +130,7 @@ test('the open loop sends at once, whatever is unanswered, with the intended tim
   await sender.close()
 })
 
-test('a refused CONNECT, a refused SUBSCRIBE and a lost connection are named', async () => {
+test('a refused CONNECT, a refused SUBSCRIBE and a lost connection give distinct errors', async () => {
   let socket: Socket | undefined
   let code = 5
   const options = await listen((accepted) => {
@@ -149,7 +149,7 @@ test('a refused CONNECT, a refused SUBSCRIBE and a lost connection are named', a
   expect((await lost).message).toContain('Client "c": the broker closed the connection')
 })
 
-test('a message of somebody else is counted as strange, not as received', async () => {
+test('a foreign message is counted separately from received ones', async () => {
   const foreign = encodePublish({ version: 4, qos: 0, retain: false, topic: 't', payload: Buffer.from('hello') })
   const options = await listen((socket) => void socket.write(Buffer.concat([connack, foreign])))
   const flow = new Flow(new Meter(0))

@@ -1,4 +1,6 @@
-/** Latency, plans, /proc, /metrics, medians and judgements: how raw observations become figures. */
+/**
+ * Tests how the benchmarks turn raw observations into results: latencies, plans, /proc, /metrics, medians and goals.
+ */
 import { expect, test } from 'vitest'
 import { type Cell, comparisonText, median } from '../../bench/compare.ts'
 import { eventLoopP99Seconds } from '../../bench/event-loop.ts'
@@ -9,7 +11,7 @@ import { parseCpuMicros } from '../../bench/proc.ts'
 import { figure, table } from '../../bench/report.ts'
 import { type BrokerName, completeSpec, placeOf, type Result } from '../../bench/spec.ts'
 
-test('clients of a cluster go where the scenario wants them', () => {
+test('clients are placed on nodes as the scenario specifies', () => {
   const places = (placing: Parameters<typeof placeOf>[0], role: 'publisher' | 'subscriber') =>
     [0, 1, 2, 3].map((i) => placeOf(placing, role, i, 3))
   expect(places('one', 'subscriber')).toEqual([0, 0, 0, 0])
@@ -17,7 +19,7 @@ test('clients of a cluster go where the scenario wants them', () => {
     [0, 0, 0, 0],
     [1, 1, 1, 1],
   ])
-  // A publisher and its own subscriber never meet.
+  // A publisher and its subscriber are never on the same node.
   expect([places('spread', 'publisher'), places('spread', 'subscriber')]).toEqual([
     [0, 1, 2, 0],
     [1, 2, 0, 1],
@@ -26,7 +28,7 @@ test('clients of a cluster go where the scenario wants them', () => {
   expect(placeOf('across', 'subscriber', 0, 1)).toBe(0)
 })
 
-test('latencies of neighbours with equal times are all recorded', () => {
+test('consecutive equal latencies are all recorded', () => {
   const recorder = new LatencyRecorder()
   for (let i = 0; i < 980; i++) recorder.record(1000, 1100)
   for (let i = 0; i < 18; i++) recorder.record(1000, 1900)
@@ -101,7 +103,7 @@ test('one message per segment means 500 pairs with a window of one, unless given
   })
 })
 
-test('CPU time is read behind a process name with spaces and parentheses', () => {
+test('CPU time is parsed after a process name with spaces and parentheses', () => {
   const stat = '12 (a (b) c) S 1 12 12 0 -1 4194304 1 0 0 0 250 50 7 8 20 0 1 0 99 1 2'
   expect(parseCpuMicros(stat)).toBe(3_000_000)
 })
@@ -162,7 +164,7 @@ const PAIRS = goalTable.find(({ name }) => name === 'pairs QoS 0')!
 const verdicts = (own: Result | null, mosquitto: Result | null) =>
   judge(PAIRS, cells(own, mosquitto)).map(({ met }) => met)
 
-test('the host is as fast as where the goals were set, or its factor is told', () => {
+test("the machine's speed is compared with the reference machine", () => {
   const host = (cpuMicrosPerMessage: number) =>
     judge(goalTable[0]!, cells(result('flockmq', 1), { ...result('mosquitto', 1), cpuMicrosPerMessage }))
   expect(host(9.5)).toMatchObject([{ name: 'this host', measured: '9.5 us: 1.0x as long', met: true }])

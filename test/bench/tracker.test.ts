@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from '../../bench/generator/tracker.ts'
 
-/** What each arrival settles, then received / duplicated / out of order / lost. */
+/** Returns the number settled by each arrival, then the counts of received, duplicated, reordered and lost messages. */
 function play(tracker: Tracker, sent: number, arrivals: readonly (number | [number, number])[]): string {
   const settled = arrivals.map((arrival) =>
     Array.isArray(arrival) ? tracker.accept(...arrival) : tracker.accept(arrival, 0),
@@ -22,7 +22,7 @@ describe('OrderedTracker', () => {
     expect(play(new OrderedTracker(), sent, arrivals)).toBe(expected)
   })
 
-  test('what was given up may still come, out of order', () => {
+  test('a message declared lost may still arrive, and counts as out of order', () => {
     const tracker = new OrderedTracker()
     tracker.accept(0)
     expect(tracker.giveUp(3)).toBe(2)
@@ -76,7 +76,7 @@ describe('SharedTracker', () => {
       '1 0 1 | 2 1 0 0',
     ],
     [
-      'the same open one twice',
+      'a duplicate within the window',
       3,
       [
         [2, 0],
@@ -102,7 +102,7 @@ describe('SharedTracker', () => {
     expect(play(tracker, 10, [1, 5, 6, 9])).toBe('1 2 2 3 | 4 0 0 6')
   })
 
-  test('giving up settles exactly the missing ones, and the window is clean behind', () => {
+  test('giveUp settles exactly the missing messages and clears their window slots', () => {
     const tracker = new SharedTracker(1, 4)
     tracker.accept(1, 0)
     expect(tracker.giveUp(4)).toBe(3)

@@ -13,12 +13,12 @@ import { Envelope } from '../../src/cluster/underlay/shell/keyring.ts'
 import { type SavedState, StateFile } from '../../src/cluster/underlay/shell/state-file.ts'
 import { expectFrozen, frozen } from '../formats.ts'
 
-// Messages of both layers have tables of their own, beside their codecs.
+// The message formats of both layers are frozen in their own wire tests.
 
 const envelope = await Envelope.derive(['secret'])
-/** Its nonce is random: only the way back can be compared. */
+/** The nonce is random, so only decryption can be compared. */
 frozen<Uint8Array>(
-  'a packet that is encrypted',
+  'an encrypted packet',
   { encode: null, decode: (sealed) => envelope.open(sealed, 'datagram') },
   { sealed: [Buffer.from('packet'), '81cc7bc9c7b241d5f1ab0ea400e99b3378e1a515ef2a6782c6c81af37f0b9e42955f5d'] },
 )
@@ -28,14 +28,14 @@ frozen<Uint8Array>(
   { frame: [Buffer.from('packet'), '000000067061636b6574'] },
 )
 frozen(
-  'what a member of an agent tells',
+  'the metadata of an agent member',
   { encode: encodeMetadata, decode: decodeMetadata },
   {
     metadata: [new Map([['zone', 'é']]), '047a6f6e6502c3a9'],
   },
 )
 
-test('hosts of other builds come to the same sums', () => {
+test('hashes match those of other releases', () => {
   const hints = new HintMap(1_000)
   hints.merge({ key: 'k', value: Buffer.from('v'), timestamp: 5 * 1_024, by: 'h1' as HostId, ttlMs: 64 }, 5)
   const sums = [...hints.sum, hints.sums.findIndex((sum) => sum !== 0)]
@@ -44,7 +44,7 @@ test('hosts of other builds come to the same sums', () => {
   ])
 })
 
-test('the file of a host', () => {
+test('the membership state file', () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
   const path = join(folder, 'cluster.json')
   const state: SavedState = {

@@ -4,7 +4,7 @@ import type { HostId } from '../../src/base/ids.ts'
 import { Control } from '../../src/rpc/admin-rpc.ts'
 import type { AnswerCallback, IncomingCall, Peers, RequestHandler } from '../../src/rpc/index.ts'
 
-/** Peers of one node: what it asks, it is asked. */
+/** Fake peers that loop every request back to the same node. */
 function world() {
   let handler: RequestHandler<object | null, object>
   const ask = (question: object | null, callback: AnswerCallback<object>) => {
@@ -24,7 +24,7 @@ function world() {
   return { control: new Control(peers), ask }
 }
 
-test('a node that starts or stops says so; in between it answers', async () => {
+test('requests fail while the node is starting or stopping, and succeed in between', async () => {
   const { control } = world()
   await expect(control.statusOf('n1' as HostId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   control.serve(() => ({ name: 'n1' }))
@@ -33,7 +33,7 @@ test('a node that starts or stops says so; in between it answers', async () => {
   await expect(control.statusOf('n1' as HostId)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
-test.each([[{ ask: 'the moon' }], [{}], [null]])('a question that it does not know: %j', (question) => {
+test.each([[{ ask: 'the moon' }], [{}], [null]])('an unknown operation is refused: %j', (question) => {
   const { control, ask } = world()
   control.serve(() => ({}))
   let refused: BrokerError | null = null
@@ -43,7 +43,7 @@ test.each([[{ ask: 'the moon' }], [{}], [null]])('a question that it does not kn
   expect(refused).toMatchObject({ code: 'INVALID_ARGUMENT' })
 })
 
-test('other questions have their own answer; what goes wrong there is told', async () => {
+test('registered handlers serve their operations, and their errors are returned', async () => {
   const { control } = world()
   control.serve(() => ({}))
   control.handle('sum', ({ a, b }) => ({ sum: Number(a) + Number(b) }))

@@ -154,7 +154,7 @@ frozen<{ hint: unknown }>(
   },
 )
 
-test('the numbers of channels are what other builds know: never change one, and never use one again', () => {
+test('channel numbers are unchanged, and none is reused', () => {
   expect(CHANNEL).toMatchObject({
     ...{ raft: 1, propose: 2, query: 3, snapshot: 4, lease: 5, deliver: 6, clients: 7, group: 8, match: 9 },
     ...{ routeFeed: 10, inboxFeed: 11, retained: 12, control: 13, inboxWatch: 14, quotas: 15, received: 16 },

@@ -10,7 +10,7 @@ const own: ServiceInstance = {
   ...{ tags: ['zone=a', 'big'], reference: 'mqtt-1:1883', weight: 2, draining: false, load: 0.5 },
 }
 
-/** An overlay of one agent a name, and an underlay with two hosts. */
+/** Creates a fake overlay with one agent per name, and a fake underlay with two nodes. */
 function world() {
   const members = new Map<string, Map<string, Metadata>>()
   const watchers = new Set<() => void>()
@@ -60,7 +60,7 @@ function world() {
   }
 }
 
-test('what is announced is what is found, and the same until it changes', () => {
+test('an announced instance is found, and the list is cached until it changes', () => {
   const { registry } = world()
   expect(registry.instances('dist')).toEqual([])
   registry.announce(own)
@@ -72,7 +72,7 @@ test('what is announced is what is found, and the same until it changes', () => 
   expect(registry.instances('inbox')).toEqual([])
 })
 
-test('an instance is where its host is', () => {
+test('an instance takes its address from its node', () => {
   const { registry, join, moves } = world()
   join('dist', 'n2', new Map([['id', 'n2.1']]))
   const found = { service: 'dist', id: 'n2.1', node: 'n2', address: '10.0.0.2:7947', version: '' }
@@ -83,7 +83,7 @@ test('an instance is where its host is', () => {
   expect(registry.instances('dist')[0]!.address).toBe('10.0.0.3:7947')
 })
 
-test('what is not understood is left out, or stands for nothing told', () => {
+test('invalid metadata is skipped or replaced by defaults', () => {
   const { registry, join } = world()
   join('dist', 'n2', new Map())
   join('dist', 'gone', new Map([['id', 'x']]))

@@ -58,7 +58,7 @@ export interface TestNode {
   peers: LinkedPeers
   port: number
   address: string
-  /** As a process that ends: no word to anybody. */
+  /** Stops the node abruptly, like a process exit. */
   kill(): void
 }
 
@@ -113,7 +113,7 @@ export function stopAll(): void {
   for (const node of [...running]) node.kill()
 }
 
-/** Both ways. */
+/** Registers all nodes as each other's peers. */
 export function introduce(...nodes: TestNode[]): void {
   for (const a of nodes) for (const b of nodes) a.peers.join({ node: b.id, address: b.address })
 }
@@ -127,15 +127,15 @@ export async function until(condition: () => boolean, what: string, msMax = 8_00
   }
 }
 
-/** A TCP forwarder that can be cut: at any byte, as it goes. */
+/** A TCP proxy that can cut its connections at any byte. */
 export class Forwarder {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
   readonly #target: number
-  /** Bytes still let through before everything is cut; null: no cut. */
+  /** Bytes to forward before cutting all connections, or null for no limit. */
   budget: number | null = null
   cuts = 0
-  /** Connections that one of their ends has reset. */
+  /** Number of connections that either end has reset. */
   resets = 0
 
   private constructor(target: number) {
@@ -166,7 +166,7 @@ export class Forwarder {
     this.#sockets.clear()
   }
 
-  /** The connections that there are pass nothing on any more. */
+  /** Stops forwarding on the existing connections without closing them. */
   silence(): void {
     for (const socket of this.#sockets) socket.removeAllListeners('data').resume()
   }

@@ -10,20 +10,20 @@ import type {
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { World } from './world.ts'
 
-/** What happens to a batch, out of a hundred; the rest arrives as it should. */
+/** The probability of each fault per batch, in percent. The remaining batches are delivered normally. */
 export interface ChaosRates {
-  /** Late, by up to {@link delayMsMax}: batches overtake each other. */
+  /** The batch is delayed by up to {@link delayMsMax}, which reorders batches. */
   delay: number
   delayMsMax: number
-  /** NOT_LEADER, EPOCH_MISMATCH, OVERLOADED: refused, not applied. */
+  /** The batch is refused with NOT_LEADER, EPOCH_MISMATCH or OVERLOADED, and not applied. */
   refuse: number
-  /** Not heard of again, not applied. */
+  /** The request is lost, so it is not applied. */
   loseRequest: number
-  /** Applied, and the answer lost. */
+  /** The batch is applied, but its response is lost. */
   loseAnswer: number
-  /** TIMEOUT or UNAVAILABLE as the answer, applied or not. */
+  /** The batch fails with TIMEOUT or UNAVAILABLE, and may or may not be applied. */
   doubt: number
-  /** Arrives a second time, up to {@link repeatMsMax} later. */
+  /** The batch is delivered a second time, up to {@link repeatMsMax} later. */
   repeat: number
   repeatMsMax: number
 }
@@ -43,20 +43,20 @@ const REFUSALS: readonly ErrorCode[] = ['NOT_LEADER', 'EPOCH_MISMATCH', 'OVERLOA
 const DOUBTS: readonly ErrorCode[] = ['TIMEOUT', 'UNAVAILABLE', 'NO_QUORUM']
 
 export interface ChaosTarget<Command, Response, Query, Answer> {
-  /** The way to the store of now; null while it is down. */
+  /** Returns the current store's transport, or null while the store is down. */
   transport(): RangeTransport<Command, Response, Query, Answer> | null
-  /** The ranges as last known. */
+  /** Returns the last known range descriptors. */
   landscape(): readonly RangeDescriptor[]
-  /** Sees each key that commands are for. */
+  /** Called with the routing key of each command. */
   sawKey(key: Uint8Array): void
 }
 
-/** The way between a client and a store on a bad day. The client is the real one: its retries are what is tested. */
+/** A transport that injects faults between the real range client and a store, to test the client's retries. */
 export class ChaosTransport<Command, Response, Query, Answer>
   implements RangeTransport<Command, Response, Query, Answer>
 {
   rates: ChaosRates
-  /** What happened, by name. */
+  /** How often each fault was injected. */
   readonly counts: Record<string, number> = {}
   readonly #world: World
   readonly #random: Random
@@ -126,6 +126,6 @@ export class ChaosTransport<Command, Response, Query, Answer>
     const code = codes[this.#random.below(codes.length)]!
     this.counts[code] = (this.counts[code] ?? 0) + 1
     const hint = code === 'EPOCH_MISMATCH' ? { descriptors: this.landscape() } : null
-    return new BrokerError(code, `A bad day: ${code}`, { hint })
+    return new BrokerError(code, `Injected fault: ${code}`, { hint })
   }
 }

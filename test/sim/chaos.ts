@@ -12,42 +12,47 @@ import { World } from './world.ts'
 export interface ChaosOptions<Command, Response, Query, Answer, Effect> {
   seed: number
   /**
-   * The service's logic, or how to make it: then a new one is made after each crash, as a new process would, and a
-   * second one beside it witnesses that entry and reader alone decide the outcome.
+   * The service's coprocessor, or a factory for it. With a factory, a new instance is created after each crash, and a
+   * second instance checks that the result depends only on the entry and the stored state.
    */
   coprocessor:
     | Coprocessor<Command, Response, Query, Answer, Effect>
     | (() => Coprocessor<Command, Response, Query, Answer, Effect>)
-  /** Called at the start and after each crash. It may give the same one again: `closed` was called for every range. */
+  /**
+   * Called at the start and after each crash. It may return the same observer, which has been told that every range
+   * closed.
+   */
   makeObserver: () => RangeObserver<Effect>
-  /** Where the key space is cut at the start: two or more, so that there are three ranges at least. */
+  /** The initial split keys. At least two are required, for three ranges. */
   splits: readonly Uint8Array[]
   commandBytes?: (command: Command) => number
   rates?: Partial<ChaosRates>
-  /** Mean simulated time between crashes, between splits and between hangs of the disk, in ms; 0 = none. */
+  /**
+   * Mean simulated time between crashes. `splitMs` and `hangMs` are the same for splits and disk hangs. 0 disables the
+   * fault.
+   */
   crashMs?: number
   splitMs?: number
   hangMs?: number
-  /** No more splits than this. Default 5. */
+  /** Maximum number of splits. Default 5. */
   splitsMax?: number
-  /** A key to split at; null = not now. Default: one that a command was routed by. */
+  /** Chooses a split key, or returns null to skip the split. Default: the routing key of an earlier command. */
   splitKey?: (world: World) => Uint8Array | null
-  /** Deadline of calls, in ms. Default 60,000: the chaos is to delay, not to fail them. */
+  /** Deadline of calls. Default 60,000, so that faults delay calls without failing them. */
   deadlineMs?: number
-  /** How far apart batches begin at least; default as the store does. */
-  /** A world to live in, with others; default a new one. */
+  /** A world to share with other components. Default: a new one. */
   world?: World
 }
 
 /**
- * One service on one store, behind a client that lives through everything: delays, refusals, losses, repetitions,
- * crashes of the store's process with loss of what was not synced, splits. The real client, store, range and engine.
+ * Runs one service on the real client, store, range and engine code while injecting faults: delayed, refused, lost and
+ * repeated batches, splits, and store crashes that lose unsynced writes.
  */
 export class ChaosWorld<Command, Response, Query, Answer, Effect> {
   readonly world: World
   readonly client: RangeClient<Command, Response, Query, Answer>
   readonly transport: ChaosTransport<Command, Response, Query, Answer>
-  /** Crashes and splits so far. */
+  /** Number of crashes so far. `splits` counts the splits. */
   crashes = 0
   splits = 0
   readonly #options: ChaosOptions<Command, Response, Query, Answer, Effect>
@@ -92,7 +97,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     this.#every(options.hangMs ?? 3_000, () => this.#hang())
   }
 
-  /** The store of now; null while it is down. */
+  /** The current store, or null while it is down. */
   get store(): Store | null {
     return this.#running?.store ?? null
   }
@@ -101,7 +106,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     return this.#running?.engine ?? null
   }
 
-  /** Nothing bad happens from now on; a store that is down comes back. */
+  /** Stops injecting faults, and restarts the store if it is down. */
   calm(): void {
     this.#calm = true
     this.transport.rates = {
@@ -112,7 +117,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     this.#running!.engine.resume()
   }
 
-  /** Ends the process; batches under way may or may not have reached the disk. */
+  /** Crashes the store's process. Batches in flight may or may not have reached the disk. */
   crash(): void {
     if (this.#running === null) return
     this.crashes++
@@ -124,7 +129,7 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     for (const range of this.#landscape) observer.closed(range)
   }
 
-  /** Starts the process on what its disk holds. */
+  /** Starts the store's process from its disk. */
   start(): void {
     if (this.#running !== null) return
     const { coprocessor, makeObserver, splits } = this.#options
@@ -154,12 +159,12 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
       () => {
         this.splits++
       },
-      // At the very start of a range, or in the middle of a crash.
+      // Ignore a split that fails because the key starts a range or the store has crashed.
       () => {},
     )
   }
 
-  /** Halted ranges and failures, as an operator would see them: empty, unless something is wrong. */
+  /** Returns the store's health problems, such as halted ranges. Empty if it is healthy. */
   health(): string[] {
     return (this.#running?.store.health() ?? []).map(({ part, message }) => `${part}: ${message}`)
   }

@@ -23,30 +23,32 @@ export interface ClusterOptions<Command, Response, Query, Answer, Effect> {
   world: World
   coprocessor: () => Coprocessor<Command, Response, Query, Answer, Effect>
   makeObserver: (store: string) => RangeObserver<Effect>
-  /** The stores; the service begins on the first `voters` of them. */
+  /** The store names. The first `voters` of them hold the initial replicas. */
   stores: readonly string[]
   voters?: number
   splits?: readonly Uint8Array[]
   store?: Partial<StoreOptions>
-  /** Packets cross as bytes. Default: as they are. */
+  /** Encode and decode every packet. By default, packets are passed as objects. */
   codec?: boolean
-  /** What clients and stores say to each other is lost, doubled and overtaken too. Default: in order, or cut. */
+  /**
+   * Also lose, duplicate and reorder messages between clients and stores. By default, they arrive in order unless cut.
+   */
   clientDatagrams?: boolean
-  /** A store is about to start on its disk: it may be given another view of it. */
+  /** Called before a store starts. It may return a wrapper around the store's engine. */
   starting?: (store: string, engine: SimulatedEngine) => Engine
-  /** A store's disk failed. Default: the run fails. */
+  /** Called when a store's disk fails. By default, the test fails. */
   fatal?: (store: string, error: Error) => void
-  /** Answers wait for match leases. Default: for nothing. */
+  /** If set, responses wait for match leases. */
   leases?: {
-    /** By what a store keeps time for them. */
+    /** Returns the clock that a store uses for leases. */
     clock(clock: Clock, store: string): Clock
     loses(from: string, to: string, range: string): boolean
   }
-  /** A store answers a client's batch. */
+  /** Called when a store responds to a client's batch. */
   answers?: (store: string, batch: CommandBatch<Command>, error: Error | null) => void
-  /** Sees what stores send. */
+  /** Called for all packets that stores send. */
   sending?: (from: string, to: string, packets: readonly Packet[]) => void
-  /** What arrives in the place of what is sent. */
+  /** Replaces packets in transit. */
   altering?: (packets: readonly Packet[]) => readonly Packet[]
 }
 
@@ -65,13 +67,13 @@ type Frame<Command, Response, Query, Answer> =
   | { type: 'query'; request: QueryRequest<Query>; answer: QueryAnswer<Answer> }
   | { type: 'reply'; deliver: () => void }
 
-/** Stores on machines of their own, joined by a network that loses, delays and is cut; clients beside them. */
+/** Stores on separate simulated machines, and their clients, on a network with loss, delay and partitions. */
 export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
   readonly world: World
   readonly #options: ClusterOptions<Command, Response, Query, Answer, Effect>
   readonly #processes = new Map<string, SimulatedProcess>()
   readonly #running = new Map<string, Running<Command, Response, Query, Answer, Effect>>()
-  /** Their disks have lost what had been synced, and they have not dealt with that yet. */
+  /** The stores whose disk has lost synced writes and that have not recovered from that yet. */
   readonly #lossy = new Set<string>()
   #clients = 0
 
@@ -81,7 +83,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     for (const name of options.stores) this.add(name)
   }
 
-  /** A further machine, or one of the first. */
+  /** Adds a machine with a store. */
   add(name: string): void {
     this.#processes.set(name, this.world.process(name))
     this.start(name)
@@ -154,7 +156,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     })
   }
 
-  /** The next start is on a disk that says that it has lost writes, and so is each until the store has dealt with that. */
+  /** Makes the store's disk report lost writes at every start, until the store has recovered from that. */
   loses(name: string): void {
     this.#lossy.add(name)
   }
@@ -169,7 +171,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     for (const { descriptor } of ranges) running.observer.closed(descriptor)
   }
 
-  /** A client somewhere on the network, which is told of ranges by whoever is up. */
+  /** Creates a client on the network, which learns the ranges from any running store. */
   client(deadlineMs = 60_000): RangeClient<Command, Response, Query, Answer> {
     const { world } = this
     const name = `client-${++this.#clients}`
@@ -188,7 +190,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     })
   }
 
-  /** The leader of the range of that id, as its store believes: of those, the one of the highest term. */
+  /** Returns the store that claims to lead the range with the highest term, or null. */
   leader(range: string): string | null {
     let found: { name: string; term: number } | null = null
     for (const [name, { store }] of this.#running) {

@@ -1,10 +1,13 @@
 import type { Clock, Random } from '../../src/base/clock.ts'
 
 export interface NetworkOptions {
-  /** Each message takes a random time between these, so that datagrams overtake each other. Default 0.2 and 5 ms. */
+  /**
+   * Each message is delayed by a random time between the minimum and maximum, which reorders datagrams. Default 0.2 and
+   * 5 ms.
+   */
   delayMsMin: number
   delayMsMax: number
-  /** Of datagrams. Default 0. */
+  /** Percentage of datagrams that are lost. Default 0. */
   lossPercent: number
   duplicatePercent: number
 }
@@ -12,8 +15,8 @@ export interface NetworkOptions {
 export type Receive = (from: string, message: unknown) => void
 
 /**
- * Messages between named endpoints. A datagram may be lost, doubled and overtaken; a message of a stream comes in order
- * and once, or not at all where the way is cut. Cuts are directed: what a sends may be lost while b is heard.
+ * A simulated network between named endpoints. Datagrams may be lost, duplicated and reordered. Stream messages arrive
+ * once and in order, unless the path is cut. A cut affects only one direction.
  */
 export class Network {
   readonly options: NetworkOptions
@@ -32,7 +35,7 @@ export class Network {
     this.options = { delayMsMin: 0.2, delayMsMax: 5, lossPercent: 0, duplicatePercent: 0, ...options }
   }
 
-  /** From now on `receive` gets what is sent to `name`; an endpoint before it gets nothing any more. */
+  /** Registers the receiver for `name`, replacing any earlier one. */
   attach(name: string, receive: Receive): void {
     this.#endpoints.set(name, { receive })
   }
@@ -41,7 +44,7 @@ export class Network {
     this.#endpoints.delete(name)
   }
 
-  /** A datagram. */
+  /** Sends a datagram. */
   send(from: string, to: string, message: unknown): void {
     this.sent++
     if (this.#percent(this.options.lossPercent)) {
@@ -52,7 +55,7 @@ export class Network {
     for (let copy = 0; copy < copies; copy++) this.#deliver(from, to, message, this.#delayMs())
   }
 
-  /** A message of the stream between the two: in order. */
+  /** Sends a message on the ordered stream between two endpoints. */
   stream(from: string, to: string, message: unknown): void {
     this.sent++
     const way = `${from}>${to}`
@@ -62,7 +65,7 @@ export class Network {
     this.#deliver(from, to, message, atMs - nowMs)
   }
 
-  /** Cuts the way from one to the other; what is on it is lost. */
+  /** Cuts one direction. Messages in flight on it are lost. */
   cut(from: string, to: string): void {
     this.#cuts.add(`${from}>${to}`)
   }

@@ -1,4 +1,4 @@
-/** Seeds 1 to `count`, or to SEEDS; SEED=n replays that one alone. */
+/** Returns the seeds 1 to `count`. The environment variable SEEDS overrides the count, and SEED=n replays one seed. */
 export function seeds(count: number): number[] {
   const { SEED, SEEDS } = process.env
   if (SEED !== undefined) return [Number(SEED)]

@@ -5,12 +5,12 @@ interface Timer {
   cancelled: boolean
 }
 
-/** Timers by time, then by the order in which they were set. A binary heap. */
+/** A binary heap of timers, ordered by time and then by insertion. */
 export class TimerHeap {
   readonly #timers: Timer[] = []
   #order = 0
 
-  /** The returned function cancels it. */
+  /** Adds a timer and returns a function that cancels it. */
   add(atMs: number, callback: () => void): () => void {
     const timer = { atMs, order: this.#order++, callback, cancelled: false }
     let at = this.#timers.push(timer) - 1
@@ -26,7 +26,7 @@ export class TimerHeap {
     }
   }
 
-  /** Takes the next one; null where there is none. */
+  /** Removes and returns the earliest timer, or null if there is none. */
   shift(): Timer | null {
     for (let timer = this.#pop(); timer !== null; timer = this.#pop()) if (!timer.cancelled) return timer
     return null

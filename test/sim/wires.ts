@@ -2,12 +2,12 @@ import { Buffer } from 'node:buffer'
 import type { AcceptWire, LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
 import type { World } from './world.ts'
 
-/** Who is not answered asks again after so long, then after twice that, and so on. */
+/** The first SYN retransmission timeout. It doubles with each retry. */
 const SYN_MS = 1_000
 
 /**
- * A connection: packets in order, until it is cut; then each end hears of it late, or never. While a way is blocked its
- * packets wait, as those of TCP do, which sends them again.
+ * A simulated TCP connection. Packets arrive in order until it is cut, which each end notices late or never. While a
+ * direction is blocked, its packets are held back, like TCP retransmissions.
  */
 export class SimWire {
   readonly #world: World
@@ -18,7 +18,7 @@ export class SimWire {
   readonly #isBlocked: (side: 0 | 1) => boolean
   #cut = false
 
-  /** @param isBlocked whether what that side sends does not arrive now: 0 is the dialler */
+  /** @param isBlocked whether that side's packets are currently blocked; side 0 is the dialler */
   constructor(
     world: World,
     dialler: WireEvents,
@@ -40,7 +40,7 @@ export class SimWire {
     this.#arrive(side, () => this.#ends[1 - side]!.packet(copy))
   }
 
-  /** A clean close: what was written before it arrives. */
+  /** Closes the connection cleanly. Earlier writes still arrive. */
   close(side: 0 | 1): void {
     if (!this.#open[side]) return
     this.#open[side] = false
@@ -50,13 +50,17 @@ export class SimWire {
     })
   }
 
-  /** As {@link close}; where the way is blocked, what waits is not sent again, and the other side hears nothing. */
+  /**
+   * Like {@link close}, but if the direction is blocked, held packets are dropped and the other side is not notified.
+   */
   reset(side: 0 | 1): void {
     this.close(side)
     if (this.#isBlocked(side)) this.cut(true)
   }
 
-  /** Nothing that is on its way arrives any more: any prefix of what each side wrote has. */
+  /**
+   * Breaks the connection and drops the packets in flight, so each side has received some prefix of the other's writes.
+   */
   cut(silent: boolean): void {
     this.#cut = true
     if (silent) return
@@ -70,7 +74,7 @@ export class SimWire {
     }
   }
 
-  /** What was held back arrives where nothing blocks it any more. */
+  /** Delivers the held packets of directions that are no longer blocked. */
   release(): void {
     for (const side of [0, 1] as const) {
       if (this.#isBlocked(side)) continue
@@ -90,7 +94,7 @@ export class SimWire {
   }
 }
 
-/** The connections of the simulated world: who listens where, who reaches whom. Carries links (`LinkTransport`). */
+/** The simulated connections and listeners of the world. It provides the `LinkTransport` for RPC links. */
 export class Wires {
   readonly #world: World
   readonly #listeners = new Map<string, AcceptWire>()
@@ -102,7 +106,7 @@ export class Wires {
     this.#world = world
   }
 
-  /** `address` is the name under which it is dialled. The returned function ends it, as the end of its process does. */
+  /** Starts listening at `address`. Returns a function that stops it, as a process exit would. */
   listen(address: string, accept: AcceptWire): () => void {
     this.#listeners.set(address, accept)
     return () => {
@@ -111,7 +115,7 @@ export class Wires {
     }
   }
 
-  /** For the process that listens at `from`. */
+  /** Returns the transport of the process that listens at `from`. */
   transport(from: string): LinkTransport {
     return {
       dial: (target, events) => {
@@ -120,7 +124,7 @@ export class Wires {
         let open = true
         const knock = (againMs: number) => {
           if (!open) return
-          // Whoever cannot be asked, or cannot answer, says nothing: TCP asks again, until the dialler loses patience.
+          // If either direction is blocked, the SYN gets no reply and is retransmitted until the dialler times out.
           if (this.#silenced.has(`${from}>${to}`) || this.#silenced.has(`${to}>${from}`)) {
             this.#world.clock.after(againMs, () => knock(againMs * 2))
             return
@@ -149,7 +153,7 @@ export class Wires {
     }
   }
 
-  /** Cuts each connection with a chance; some are never heard of again by either side. */
+  /** Cuts each connection with the given probability. Some cuts are silent, so neither side is notified. */
   cutSome(percent: number): void {
     for (const wire of this.#wires.keys()) {
       if (!wire.alive) this.#wires.delete(wire)
@@ -157,7 +161,7 @@ export class Wires {
     }
   }
 
-  /** Ends the connections of a process whose machine lives on, and tells the other ends. */
+  /** Resets the connections of a process that died on a running machine, which notifies their other ends. */
   reset(address: string): void {
     for (const [wire, { from, to }] of this.#wires) {
       if (from !== address && to !== address) continue
@@ -166,7 +170,7 @@ export class Wires {
     }
   }
 
-  /** From now on the two groups do not reach each other. */
+  /** Partitions the two groups from each other. */
   partition(left: readonly string[], right: readonly string[]): void {
     for (const a of left) for (const b of right) for (const way of [`${a}>${b}`, `${b}>${a}`]) this.#blocked.add(way)
     for (const [wire, { from, to }] of this.#wires) if (this.#blocked.has(`${from}>${to}`)) this.#end(wire)
@@ -178,7 +182,7 @@ export class Wires {
     for (const wire of this.#wires.keys()) wire.release()
   }
 
-  /** From now on nothing arrives that `from` sends to `to`, and nobody hears of it. */
+  /** Silently blocks everything that `from` sends to `to`. */
   silence(from: string, to: string): void {
     this.#silenced.add(`${from}>${to}`)
   }

@@ -3,8 +3,8 @@ import type { Write } from '../../src/kv/engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../src/kv/range/coprocessor.ts'
 
 /**
- * A coprocessor beside a second one that is given the same entries, as another replica would read them: whatever is not
- * decided by entry and reader alone shows as a difference, and halts the range.
+ * Wraps a coprocessor and applies every entry to a second instance too, as another replica would. A result that depends
+ * on anything but the entry and the stored state shows up as a difference, which halts the range.
  */
 export class Witnessed<Command, Response, Query, Answer, Effect>
   implements Coprocessor<Command, Response, Query, Answer, Effect>

@@ -4,7 +4,7 @@ import { TimerHeap } from './timer-heap.ts'
 import { World } from './world.ts'
 
 describe('time', () => {
-  test('timers ring in the order of their times, then of their setting', () => {
+  test('timers fire in order of time, then of creation', () => {
     const random = seededRandom(1)
     const heap = new TimerHeap()
     const expected: { atMs: number; order: number }[] = []
@@ -19,7 +19,7 @@ describe('time', () => {
     expect(heap.shift()).toBeNull()
   })
 
-  test('passes only where nothing else is left to do', async () => {
+  test('advances only when no other work is pending', async () => {
     const world = new World({ seed: 1 })
     const seen: string[] = []
     world.clock.after(10, () => seen.push(`timer ${world.elapsedMs}`))
@@ -36,7 +36,7 @@ describe('time', () => {
     expect(world.clock.monotonic()).toBe(20)
   })
 
-  test('runUntil says why it gave up', async () => {
+  test('runUntil reports why it failed', async () => {
     const world = new World({ seed: 1 })
     await expect(world.runUntil(() => false)).rejects.toThrow('nothing is left')
     const again = () => world.clock.after(10, again)
@@ -48,7 +48,7 @@ describe('time', () => {
 })
 
 describe('processes', () => {
-  test('a crash silences timers and turns; the next life has its own', async () => {
+  test('a crash cancels timers and deferred work, and a restart gets new ones', async () => {
     const world = new World({ seed: 1 })
     const process = world.process('n1')
     const seen: string[] = []
@@ -88,7 +88,7 @@ describe('network', () => {
     return { world, network: world.network, heard }
   }
 
-  test('datagrams are lost, doubled and overtaken', async () => {
+  test('datagrams are lost, duplicated and reordered', async () => {
     const { world, network, heard } = setup({ lossPercent: 20, duplicatePercent: 20 })
     for (let i = 0; i < 200; i++) network.send('a', 'b', i)
     await world.run(100)
@@ -121,7 +121,7 @@ describe('network', () => {
     expect(heard).toEqual(['b>a 2', 'a>b 4'])
   })
 
-  test('an endpoint that came later gets nothing that was sent before', async () => {
+  test('a replaced endpoint does not receive messages sent to the earlier one', async () => {
     const { world, network, heard } = setup()
     network.send('a', 'b', 1)
     network.attach('b', (_from, message) => void heard.push(`new ${message}`))

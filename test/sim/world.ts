@@ -11,16 +11,16 @@ export interface WorldOptions {
 }
 
 /**
- * The one simulated world: time, randomness, the network, disks and processes that crash. The same seed and the same
- * calls give the same run.
+ * A deterministic simulation of time, randomness, the network, disks and crashing processes. The same seed and calls
+ * give the same run.
  *
- * One event at a time: what was deferred first, then the next timer, to which time jumps. Code that waits for promises
- * runs between events, with `runUntil`, `run` and `resolve`; pure machines may be driven with `step` alone.
+ * It runs one event at a time: deferred work first, then the next timer, to which time jumps. `runUntil`, `run` and
+ * `resolve` also run promise callbacks between events. Code without promises can be driven with `step` alone.
  */
 export class World {
   readonly random: Random
   readonly network: Network
-  /** A clock and a turn that no crash ends: for the test itself. */
+  /** A clock for the test itself, which no crash affects. */
   readonly clock: Clock
   readonly #timers = new TimerHeap()
   readonly #startMs: number
@@ -47,32 +47,32 @@ export class World {
     return this.#elapsedMs
   }
 
-  /** Runs `callback` after what runs now, without time passing: the production's setImmediate. */
+  /** The simulated setImmediate: runs `callback` after the current event, without advancing time. */
   readonly defer = (callback: () => void): void => {
     if (this.#spends) this.#timers.add(this.#elapsedMs, callback)
     else this.#deferred.push(callback)
   }
 
   /**
-   * What runs now takes time, on the one core of this world: all else is late by it. From then on what is deferred stands behind
-   * what has come due, as in an event loop.
+   * Charges CPU time to the current event. The world has one core, so everything else is delayed. Afterwards, timers
+   * that have come due run before deferred work, as in an event loop.
    */
   spend(ms: number): void {
     this.#spends = true
     this.#elapsedMs += ms
   }
 
-  /** Lets the wall clock jump; the monotonic clock goes on as if nothing had been. */
+  /** Steps the wall clock without affecting the monotonic clock. */
   jumpWallClock(byMs: number): void {
     this.#wallOffsetMs += byMs
   }
 
-  /** A process: its clock, its turns, its disks. */
+  /** Creates a simulated process with its own clock, deferred work and disks. */
   process(name: string): SimulatedProcess {
     return new SimulatedProcess(this, name)
   }
 
-  /** One event; false where there is none. */
+  /** Runs one event. Returns false if there is none. */
   step(): boolean {
     const callback = this.#deferred[this.#deferredAt]
     if (callback !== undefined) {
@@ -123,31 +123,31 @@ export class World {
     return promise
   }
 
-  /** Lets the run fail at its next event: for checks made in callbacks that swallow what is thrown. */
+  /** Makes the run fail at its next event. For checks in callbacks whose exceptions would be swallowed. */
   fail(cause: unknown): void {
     this.#error ??= { cause }
   }
 }
 
-/** Lets every promise callback run that can. */
+/** Runs all pending promise callbacks. */
 export function settle(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }
 
-/** One process on one machine. A crash drops what it had planned; its disks keep what was synced. */
+/** One process on its own machine. A crash cancels its timers and deferred work, and its disks keep what was synced. */
 export class SimulatedProcess {
   readonly name: string
-  /** Longest time that a batch takes on its disks, in ms. */
+  /** Maximum time for a disk write. */
   writeMsMax = 5
-  /** How far its wall clock is off, in ms. */
+  /** The error of its wall clock. */
   skewMs = 0
-  /** When it stood still last, in ms since the start of the world. */
+  /** The interval of its last pause, in ms since the start of the world. */
   readonly stood = { fromMs: Number.NEGATIVE_INFINITY, untilMs: Number.NEGATIVE_INFINITY }
   readonly #world: World
   readonly #disks = new Map<string, SimulatedEngine>()
   #life = 0
   #alive = true
-  /** What has come to it while it stands still; null while it runs. */
+  /** The callbacks queued while it is paused, or null while it runs. */
   #held: (() => void)[] | null = null
 
   constructor(world: World, name: string) {
@@ -163,7 +163,7 @@ export class SimulatedProcess {
     return this.#held !== null
   }
 
-  /** Of this life: after a crash its timers are silent, and a new one must be taken. */
+  /** Returns the clock of the current incarnation. Its timers stop at a crash, so get a new one after a restart. */
   clock(): Clock {
     const world = this.#world.clock
     return {
@@ -173,17 +173,17 @@ export class SimulatedProcess {
     }
   }
 
-  /** Of this life, as {@link clock}. */
+  /** Returns the setImmediate of the current incarnation. See {@link clock}. */
   defer(): (callback: () => void) => void {
     return (callback) => this.#world.defer(this.guard(callback))
   }
 
-  /** Takes what the network brings, of this life, as {@link clock}. */
+  /** Registers the network receiver of the current incarnation. See {@link clock}. */
   attach(receive: Receive): void {
     this.#world.network.attach(this.name, this.guard(receive))
   }
 
-  /** The disk of that name, with what the lives before left on it. */
+  /** Returns the named disk, with the data that earlier incarnations left on it. */
   disk(name: string): SimulatedEngine {
     let disk = this.#disks.get(name)
     if (disk === undefined) {
@@ -193,7 +193,7 @@ export class SimulatedProcess {
     return disk
   }
 
-  /** Stands still, as by SIGSTOP: nothing is lost, everything is late. */
+  /** Pauses the process, like SIGSTOP. Events are delayed but not lost. */
   pause(): void {
     if (!this.#alive || this.#held !== null) return
     this.#held = []
@@ -210,7 +210,7 @@ export class SimulatedProcess {
     for (const callback of held) this.#world.defer(callback)
   }
 
-  /** Ends this life. Without options, any number of the batches under way reached the disk. */
+  /** Crashes the process. By default, a random number of the writes in flight have reached the disk. */
   crash(options?: CrashOptions): void {
     this.#alive = false
     this.#held = null
@@ -237,7 +237,7 @@ export class SimulatedProcess {
     })
   }
 
-  /** What comes to this life from outside: late while it stands still, never after its end. */
+  /** Wraps a callback for an external event, so that it is delayed during a pause and dropped after a crash. */
   guard<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
     const life = this.#life
     const guarded = (...args: Args): void => {

@@ -1,8 +1,9 @@
 import type { MqttClient } from 'mqtt'
 
 /**
- * Resolves at the CONNACK; rejects where the client is refused or cut off. Unlike with `connectAsync`, the caller can listen before:
- * what waits for a session may come in one read with the CONNACK, and is then emitted before any promise is heard.
+ * Resolves at the CONNACK, and rejects if the client is refused or disconnected. Unlike `connectAsync`, it lets the
+ * caller add listeners first. That matters because queued messages can arrive in the same read as the CONNACK, before
+ * any promise callback runs.
  */
 export async function accepted(client: MqttClient): Promise<void> {
   try {

@@ -1,13 +1,16 @@
 /**
- * An auth plugin for tests: everybody may connect; the user name says what happens.
+ * An auth plugin for tests, whose behaviour depends on the user name.
  *
- * `tenant/user` belongs to that tenant; without a tenant to `default`. Of the users, `bad` is refused with 0x86,
- * `banned` with 0x8A, `late` gets in after a turn of the event loop, `limited` may neither publish to nor subscribe to
- * `denied/#` nor subscribe to
- * `test/nosubscribe`, and `slow` is asked about every topic by a promise.
+ * `tenant/user` belongs to that tenant, and other names to `default`. All users are accepted, except as follows:
+ * - `bad` is refused with 0x86, and `banned` with 0x8A.
+ * - `late` is accepted after one event loop turn.
+ * - `limited` may not publish or subscribe to `denied/#`, or subscribe to `test/nosubscribe`.
+ * - `slow` has every topic authorized asynchronously.
  *
- * Methods of enhanced authentication: `one-step` accepts the data `secret`; `two-step` sends `challenge` and accepts
- * `response`, then answers `welcome`; `chatty` asks again for ever. Re-authentication works the same.
+ * Enhanced authentication methods, which also work for re-authentication:
+ * - `one-step` accepts the data `secret`.
+ * - `two-step` sends `challenge`, accepts `response`, and then sends `welcome`.
+ * - `chatty` never stops sending challenges.
  */
 export default {
   name: 'test',

@@ -9,19 +9,19 @@ import { startNode } from '../../src/node/index.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 import { Company } from './companion-nodes.ts'
 
-/** The auth plugin of `auth.js`, for `set`. */
+/** The setting that enables the auth plugin in `auth.js`. */
 export const TEST_AUTH = `plugins.auth=${resolve('test/support/auth.js')}`
 
 export interface BrokerOptions {
-  /** As `--set` takes them: `tenants.default.maximumQos=1`. */
+  /** Settings in the form of `--set`, such as `tenants.default.maximumQos=1`. */
   set?: readonly string[]
-  /** True = a process of build/main.js; otherwise the node runs inside this process. */
+  /** If true, runs build/main.js as a child process. Otherwise the node runs in this process. */
   process?: boolean
-  /** Of a node inside this process; default: nothing is written. */
+  /** The logger of an in-process node. By default, nothing is logged. */
   log?: Logger
 }
 
-/** A broker on free ports, with a data folder of its own. */
+/** A test broker on free ports, with its own data directory. */
 export interface TestBroker {
   /** Port of the tcp listener. */
   readonly port: number
@@ -29,9 +29,9 @@ export interface TestBroker {
   /** `http://127.0.0.1:...` */
   readonly api: string
   readonly listeners: readonly ListenerInfo[]
-  /** Of the process that it runs in. */
+  /** The id of the process that it runs in. */
   readonly pid: number
-  /** Its data folder, by which commands find it. */
+  /** Its data directory, which CLI commands use to find it. */
   readonly data: string
   stop(): Promise<void>
 }
@@ -69,7 +69,7 @@ interface Started {
 }
 
 async function startInside(settings: readonly string[], log: Logger): Promise<Started> {
-  // With one core it starts no TLS process, whose program only a build has.
+  // Report one core, so that it starts no TLS processes, which would need a build.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file: null, settings, environment: {}, machine })
   const folder = openDataFolder(config.node.data)

@@ -1,6 +1,6 @@
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 
-/** Of the cluster that tests are to run in, the broker under test included: it comes last, and leads nothing. */
+/** The cluster size for tests, including the broker under test, which joins last and leads no range. */
 const NODES = Number(process.env.TEST_NODES ?? 1)
 const POLL_MS = 50
 
@@ -10,17 +10,18 @@ interface Range {
 }
 
 /**
- * The other nodes of a broker under test. What clients see of it must be the same where its ranges are led elsewhere:
+ * The other nodes in the cluster of a broker under test. Clients must see the same behaviour when its ranges are led
+ * elsewhere:
  *
  *     npm run build && TEST_NODES=3 npx vitest run --hookTimeout=120000 test/conformance test/clients
  */
 export class Company {
   readonly #nodes: CliProcess[] = []
   #api = ''
-  /** For the broker that joins. */
+  /** The settings that make the broker under test join this cluster. */
   settings: readonly string[] = []
 
-  /** Null where tests run with a broker alone. */
+  /** Starts the other nodes. Returns null if tests run with a single broker. */
   static async start(folder: string, settings: readonly string[]): Promise<Company | null> {
     if (NODES === 1) return null
     const company = new Company()

@@ -1,6 +1,6 @@
 import { createServer } from 'node:net'
 
-/** Ports that were free a moment ago, all different, below those that the system gives to whoever connects. */
+/** Returns distinct ports that were free a moment ago, from below the system's ephemeral port range. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = []
   for (let port = 10_000 + ((process.pid * 101) % 15_000); ports.length < count; port++) {

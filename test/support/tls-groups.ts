@@ -3,7 +3,7 @@ import { connect } from 'node:tls'
 export const CURVES = ['X25519', 'P-256', 'X448', 'P-384', 'P-521']
 const FIELDS = ['ffdhe2048', 'ffdhe4096', 'ffdhe8192']
 
-/** The groups in which a port on this machine exchanges keys, each offered alone. */
+/** Returns the key exchange groups that a local TLS port accepts, by offering each one alone. */
 export async function groupsServed(port: number): Promise<string[]> {
   const groups = [...CURVES, ...FIELDS]
   const served = await Promise.all(groups.map((group) => serves(port, group)))

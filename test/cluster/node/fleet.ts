@@ -7,18 +7,18 @@ import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../
 
 const POLL_MS = 50
 
-/** Nodes in processes of their own, as users start them, each with a data folder of its own. */
+/** A set of real FlockMQ processes, each with its own data directory. */
 export class Fleet {
   readonly nodes: NodeProcess[] = []
   readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-fleet-'))
   readonly #token: string | null
 
-  /** `token`: the nodes' api.token. */
+  /** @param token the nodes' api.token */
   constructor(token: string | null = null) {
     this.#token = token
   }
 
-  /** `prefix`: a command line that runs it, such as `ip netns exec x`. */
+  /** @param prefix a command that wraps the process, such as `ip netns exec x` */
   add(args: readonly string[] = [], prefix: readonly string[] = []): NodeProcess {
     const name = `n${this.nodes.length + 1}`
     const node = new NodeProcess(name, { data: join(this.#folder, name), args, prefix, token: this.#token })
@@ -26,7 +26,7 @@ export class Fleet {
     return node
   }
 
-  /** A first node, and others that have it as their only seed. */
+  /** Starts a first node, and others that have it as their only seed. */
   async star(count: number, args: readonly string[] = []): Promise<NodeProcess[]> {
     const first = this.add(args)
     await first.start()
@@ -35,7 +35,7 @@ export class Fleet {
     return this.nodes
   }
 
-  /** All that run are in one cluster and see each other alive; gives what each of them sees. */
+  /** Waits until all running nodes are in one cluster and see each other as alive. Returns each node's member list. */
   async whole(): Promise<MemberList[]> {
     const up = this.nodes.filter((node) => node.up)
     let lists: MemberList[] = []
@@ -48,7 +48,7 @@ export class Fleet {
     return lists
   }
 
-  /** The same, and what they see is the same. */
+  /** Like `whole`, and also waits until the member lists are equal. */
   async agreed(): Promise<MemberList[]> {
     let lists: MemberList[] = []
     await eventually(async () => {
@@ -58,7 +58,7 @@ export class Fleet {
     return lists
   }
 
-  /** Every range is kept by a majority of `voters`, and every node knows. */
+  /** Waits until every node reports that each range has `voters` voters. */
   async replicated(voters: number): Promise<void> {
     const up = this.nodes.filter((node) => node.up)
     await eventually(async () => {
@@ -75,7 +75,7 @@ export class Fleet {
   }
 }
 
-/** What a cluster begins with. */
+/** The ranges of a new cluster. */
 const RANGES = ['cluster-1', 'dist-1', 'inbox-1', 'retain-1']
 
 interface NodeOptions {
@@ -89,13 +89,13 @@ export class NodeProcess {
   readonly name: string
   readonly data: string
   readonly #options: NodeOptions
-  /** Of the next start. */
+  /** The arguments for the next start. */
   args: readonly string[]
   #cli: CliProcess | null = null
-  /** What the processes before this one have told. */
-  #said = ''
+  /** The output of this node's earlier processes. */
+  #earlierOutput = ''
   api = ''
-  /** Of gossip. */
+  /** The gossip address. */
   address = ''
 
   constructor(name: string, options: NodeOptions) {
@@ -117,17 +117,17 @@ export class NodeProcess {
     return this.#cli!.child.pid!
   }
 
-  /** Resolves when the process that runs now has ended. */
+  /** Resolves when the current process exits. */
   get ended(): Promise<Finished> {
     return this.#cli!.finished
   }
 
-  /** What all processes on this folder have told. */
+  /** The output of all processes that have run on this data directory. */
   get said(): string {
-    return this.#said + this.output + (this.#cli?.stderr ?? '')
+    return this.#earlierOutput + this.output + (this.#cli?.stderr ?? '')
   }
 
-  /** `program`: another build than that of these sources. */
+  /** @param program the path of another build to run */
   async start(program?: string): Promise<void> {
     this.#cli = await this.#spawn(program)
     await this.#cli.waitFor(/^(ready|started) /m)
@@ -135,12 +135,12 @@ export class NodeProcess {
     this.address = this.listener('cluster')
   }
 
-  /** Starts, although it will end by itself; gives what it said. */
+  /** Starts a process that is expected to exit, and returns its exit code and output. */
   async ends(): Promise<Finished> {
     return await (await this.#spawn()).finished
   }
 
-  /** Its address. */
+  /** Returns the address of the named listener. */
   listener(name: string): string {
     return new RegExp(`^listening {2}${name} \\(\\S+\\) (\\S+)$`, 'm').exec(this.output)![1]!
   }
@@ -156,11 +156,11 @@ export class NodeProcess {
     cli.kill(signal)
     cli.kill('SIGCONT')
     const finished = await cli.finished
-    this.#said += finished.stdout + finished.stderr
+    this.#earlierOutput += finished.stdout + finished.stderr
     return finished
   }
 
-  /** What the command line says of this node. */
+  /** Runs a CLI command against this node. */
   run(...args: string[]): Promise<Finished> {
     return runCli([...args, '--data', this.data], { prefix: this.#options.prefix })
   }
@@ -177,7 +177,7 @@ export class NodeProcess {
     return (await this.members()).members.find(({ name }) => name === other.name)
   }
 
-  /** The sum of all figures of this name whose labels hold `labels`. */
+  /** Returns a metric summed over the series whose labels contain `labels`. */
   async metric(name: string, labels = ''): Promise<number> {
     const text = await (await this.#fetch('/metrics')).text()
     const lines = text.split('\n').filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `))
@@ -197,17 +197,20 @@ export class NodeProcess {
   }
 }
 
-/** What all must agree on. */
+/** Returns the parts of a member list on which all nodes must agree. */
 export function facts({ cluster, members }: MemberList): object {
   return { cluster, members: members.map(({ since: _since, self: _self, ...rest }) => rest) }
 }
 
-/** One that began anew with an empty folder is there twice: its former host stays dead for a while. */
+/**
+ * True if the node is listed as alive. One that restarted with an empty data directory is also listed as dead under its
+ * old id.
+ */
 function isAlive(members: readonly Member[], node: NodeProcess): boolean {
   return members.some(({ name, state }) => name === node.name && state === 'alive')
 }
 
-/** Asks again and again until it holds. Gives how long that took, in ms. */
+/** Polls until the condition holds, and returns how long that took in ms. */
 export async function eventually(condition: () => Promise<boolean>, what: string, maxMs = 40_000): Promise<number> {
   const begin = performance.now()
   while (!(await condition())) {

@@ -4,9 +4,9 @@ import { eventually, type NodeProcess, using } from './fleet.ts'
 
 interface Client {
   mqtt: MqttClient
-  /** Topics and payloads that came. */
+  /** The received messages, as `topic payload`. */
   got: string[]
-  /** Reason code of the DISCONNECT that the node sent; null: it sent none. */
+  /** The reason code of the node's DISCONNECT, or null if it sent none. */
   disconnected(): number | null
 }
 
@@ -22,7 +22,7 @@ async function connect(node: NodeProcess, clientId: string): Promise<Client> {
   return { mqtt, got, disconnected: () => reason }
 }
 
-test('a node can be called from the moment it is heard of', async () => {
+test('a node advertises its RPC address from its first announcement', async () => {
   await using(async (fleet) => {
     const [first] = await fleet.star(1)
     const second = fleet.add(['--seed', first!.address])
@@ -33,7 +33,7 @@ test('a node can be called from the moment it is heard of', async () => {
   })
 })
 
-test('clients of three nodes are clients of one broker', async () => {
+test('three nodes behave as one broker for their clients', async () => {
   await using(async (fleet) => {
     const nodes = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.replicated(3)
@@ -48,13 +48,13 @@ test('clients of three nodes are clients of one broker', async () => {
       Array.from({ length: 50 }, (_, n) => n)
         .filter((n) => n % 3 === qos)
         .map((n) => `all/${i}/${qos} ${n}`)
-    // The last probes may come late.
+    // Ignore probe messages that arrive late.
     const own = ({ got }: Client) => got.filter((each) => !each.startsWith('all/probe')).length
     await eventually(async () => clients.every((client) => own(client) >= 150), 'everything')
     for (const { got } of clients) {
       for (const i of [0, 1, 2]) {
         for (const qos of [0, 1, 2]) {
-          // Each once, in the order of its publisher and topic.
+          // Each message arrives once, in order per publisher and topic.
           expect(got.filter((each) => each.startsWith(`all/${i}/${qos} `))).toEqual(expected(i, qos))
         }
       }
@@ -68,7 +68,7 @@ test('clients of three nodes are clients of one broker', async () => {
     expect(jobs.length).toBe(20)
 
     const again = await connect(nodes[2], 'c0')
-    await eventually(async () => clients[0]!.disconnected() === 0x8e, 'the older connection is told')
+    await eventually(async () => clients[0]!.disconnected() === 0x8e, 'the older connection gets DISCONNECT')
     await eventually(async () => !clients[0]!.mqtt.connected, 'and closed')
     expect(again.mqtt.connected).toBe(true)
     await Promise.all([again, clients[1]!, clients[2]!].map(({ mqtt }) => mqtt.endAsync()))

@@ -7,9 +7,9 @@ type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 
 interface Client {
   mqtt: MqttClient
-  /** Topics and payloads that came. */
+  /** The received messages, as `topic payload`. */
   got: string[]
-  /** Reason code of the DISCONNECT that the node sent; null: it sent none. */
+  /** The reason code of the node's DISCONNECT, or null if it sent none. */
   disconnected(): number | null
 }
 
@@ -26,7 +26,7 @@ async function connect(node: NodeProcess, clientId: string, options: IClientOpti
   return { mqtt, got, disconnected: () => reason }
 }
 
-/** With a session that outlives the connection. */
+/** Client options for a persistent session. */
 const KEPT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
 
 function will(topic: string, delaySeconds: number): IClientOptions {
@@ -46,7 +46,7 @@ async function three(fleet: Fleet): Promise<Nodes> {
 
 const count = (got: readonly string[], what: string) => got.filter((each) => each === what).length
 
-test('what a node held that was killed is given up, and its wills fire once', async () => {
+test('the sessions and routes of a killed node are released, and its wills fire once', async () => {
   await using(async (fleet) => {
     const [a, b, c] = await three(fleet)
     const watcher = await connect(a, 'watcher')
@@ -62,12 +62,13 @@ test('what a node held that was killed is given up, and its wills fire once', as
 
     await c.kill()
     await publisher.mqtt.publishAsync('queue/1', 'x', { qos: 1 })
-    // The dead node may still act, as far as the others know: whoever comes for the session waits.
+    // The others cannot know that the killed node has stopped acting, so a client that resumes its session may have to
+    // wait.
     const again = await connect(b, 'kept', KEPT)
     await again.mqtt.subscribeAsync('queue/2', { qos: 1 })
     await eventually(async () => again.got.includes('queue/1 x'), 'the queue goes on')
     await eventually(async () => watcher.got.length >= 3, 'all wills')
-    await eventually(async () => (await a.metric('flockmq_dist_routes')) === routes, 'the route is taken back')
+    await eventually(async () => (await a.metric('flockmq_dist_routes')) === routes, 'the route is removed')
     expect(watcher.got.toSorted()).toEqual(['will/late dead', 'will/now dead', 'will/plain dead'])
 
     await c.start()
@@ -80,7 +81,7 @@ test('what a node held that was killed is given up, and its wills fire once', as
   })
 })
 
-test('a node that stood still acts for nobody when it goes on, and its subscribers receive again', async () => {
+test('a paused node drops its lost sessions when it resumes, and its subscribers receive again', async () => {
   await using(async (fleet) => {
     const [a, b, c] = await three(fleet)
     const watcher = await connect(a, 'watcher')
@@ -92,13 +93,13 @@ test('a node that stood still acts for nobody when it goes on, and its subscribe
     await plain.mqtt.subscribeAsync('plain/#')
 
     c.signal('SIGSTOP')
-    await eventually(async () => watcher.got.length > 0, 'the will fires while its node stands still')
+    await eventually(async () => watcher.got.length > 0, 'the will fires while its node is paused')
     const again = await connect(b, 'kept', KEPT)
     await publisher.mqtt.publishAsync('queue/1', 'x', { qos: 1 })
     await eventually(async () => again.got.includes('queue/1 x'), 'the session goes on elsewhere')
     c.signal('SIGCONT')
 
-    await eventually(async () => !kept.mqtt.connected, 'the connection of before is closed')
+    await eventually(async () => !kept.mqtt.connected, 'the old connection is closed')
     expect([0x8b, 0x8e, null]).toContain(kept.disconnected())
     await eventually(async () => {
       await publisher.mqtt.publishAsync('plain/again', '', { qos: 0 })
@@ -115,7 +116,7 @@ test('a node that stood still acts for nobody when it goes on, and its subscribe
   })
 })
 
-test('a node that is cut off refuses sessions, and serves plain clients', async () => {
+test('a partitioned node refuses persistent sessions and still serves clean ones', async () => {
   await using(async (fleet) => {
     const [a, b, c] = await three(fleet)
     const kept = await connect(c, 'kept', KEPT)
@@ -132,7 +133,7 @@ test('a node that is cut off refuses sessions, and serves plain clients', async 
       )
     expect(await refusal('kept', KEPT)).toBe(0x88)
     expect(await refusal('other', will('will/x', 0))).toBe(0x88)
-    // One of 3.x hears of no refusal, which it would take for final.
+    // An MQTT 3.x client is disconnected without a refusal, which it would treat as final.
     let closes = 0
     const old = begin(`mqtt://${c.listener('tcp')}`, { clientId: 'old', protocolVersion: 4, clean: false })
     old.on('close', () => closes++)

@@ -16,7 +16,7 @@ async function connect(
   return { mqtt, got }
 }
 
-/** Reason code of the answer. */
+/** Publishes and returns the reason code of the acknowledgement. */
 async function publish({ mqtt }: { mqtt: MqttClient }, topic: string, payload: string, qos: 1 | 2): Promise<number> {
   const answer = await mqtt.publishAsync(topic, payload, { qos }).catch((error: { code: number }) => error)
   return (
@@ -26,7 +26,7 @@ async function publish({ mqtt }: { mqtt: MqttClient }, topic: string, payload: s
   )
 }
 
-/** Three nodes, each with a lease on all routes. */
+/** Starts three nodes and waits until each holds a match lease. */
 async function three(fleet: Fleet): Promise<[NodeProcess, NodeProcess, NodeProcess]> {
   const nodes = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
   await fleet.replicated(3)
@@ -35,7 +35,7 @@ async function three(fleet: Fleet): Promise<[NodeProcess, NodeProcess, NodeProce
   return nodes
 }
 
-test('a SUBACK is a route on every node, also on one that stood still meanwhile', async () => {
+test('after a SUBACK, every node matches the route, including one that was paused', async () => {
   await using(async (fleet) => {
     const nodes = await three(fleet)
     const clients = await Promise.all(nodes.map((node, i) => connect(node, `c${i}`)))
@@ -44,7 +44,7 @@ test('a SUBACK is a route on every node, also on one that stood still meanwhile'
       const [subscriber, publisher] = [clients[(still + 1) % 3]!, clients[still]!]
       nodes[still]!.signal('SIGSTOP')
       await subscriber.mqtt.subscribeAsync(`round/${round}`, { qos: 1 })
-      // It is what the node finds first when it goes on.
+      // This PUBLISH is the first thing that the node reads when it resumes.
       const published = publish(publisher, `round/${round}`, 'x', 1)
       nodes[still]!.signal('SIGCONT')
       expect(await published).toBe(0)
@@ -54,10 +54,10 @@ test('a SUBACK is a route on every node, also on one that stood still meanwhile'
   })
 })
 
-test('a SUBACK is a route at once where all is well, for persistent sessions and groups too', async () => {
+test('in a healthy cluster, routes apply right after the SUBACK, for persistent sessions and shared groups too', async () => {
   await using(async (fleet) => {
     const nodes = await three(fleet)
-    // On each node one without a session, and one with.
+    // Each node gets one clean and one persistent client.
     const clients = await Promise.all([...nodes, ...nodes].map((node, i) => connect(node, `c${i}`, i < 3 ? {} : KEPT)))
     const stored = () => Promise.all(nodes.map((node) => node.metric('flockmq_inbox_sessions')))
     await eventually(async () => (await stored()).reduce((a, b) => a + b) === 3, 'three sessions are stored')
@@ -79,7 +79,7 @@ test('a SUBACK is a route at once where all is well, for persistent sessions and
   })
 })
 
-test('who is cut off from the majority refuses QoS 1, delivers QoS 0 here, and goes on when it is back', async () => {
+test('a node without a quorum refuses QoS 1, delivers QoS 0 locally, and recovers afterwards', async () => {
   await using(async (fleet) => {
     const nodes = await three(fleet)
     const [only, ...others] = nodes
@@ -93,7 +93,7 @@ test('who is cut off from the majority refuses QoS 1, delivers QoS 0 here, and g
     expect(subscriber.got).not.toContain('t 1')
     for (const node of others) node.signal('SIGCONT')
     await eventually(async () => (await only.metric('flockmq_match_leases')) === 1, 'it has a lease again')
-    // What it publishes within a second of the refusal is refused too.
+    // Retry, because publishes within a second of the refusal are refused too.
     await eventually(async () => (await publish(publisher, 't', '2', 1)) === 0, 'QoS 1 is accepted again')
     await eventually(async () => subscriber.got.includes('t 2'), 'QoS 1 again')
     await Promise.all([publisher, subscriber].map(({ mqtt }) => mqtt.endAsync()))

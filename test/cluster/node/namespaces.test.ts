@@ -20,7 +20,7 @@ afterAll(async () => {
 })
 
 test.skipIf(reason !== null)(
-  `three nodes in namespaces of their own: cuts in one direction, and they heal${reason === null ? '' : ` (skipped: ${reason})`}`,
+  `three nodes in network namespaces survive one-way partitions and heal${reason === null ? '' : ` (skipped: ${reason})`}`,
   async () => {
     network = Network.open(3)
     for (let index = 0; index < 3; index++) {
@@ -33,18 +33,18 @@ test.skipIf(reason !== null)(
     const [a, b, c] = fleet.nodes as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.whole()
 
-    // a does not reach b by itself any more, but c does: nobody is given up.
+    // a cannot reach b, but c can, so indirect probes keep everyone alive.
     network.cut(0, 1)
     const asked = () => a.metric('flockmq_cluster_probes_indirect_total')
     const before = await asked()
-    await eventually(async () => (await asked()) >= before + 3, 'a asks c to look after b')
+    await eventually(async () => (await asked()) >= before + 3, 'a probes b through c')
     await fleet.whole()
     for (const node of fleet.nodes) {
       expect(await node.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
     }
     network.join()
 
-    // c is heard and hears nobody.
+    // c can send but receives nothing.
     network.cut(0, 2)
     network.cut(1, 2)
     const isDead = async (who: NodeProcess, to: NodeProcess) => (await to.sees(who))?.state === 'dead'

@@ -7,15 +7,15 @@ const SPACE = 'fmqn'
 const SLOW_WAYS = resolve('test/cluster/node/slow-ways.py')
 
 /**
- * Network namespaces on a bridge of this machine, each with one address, which this process reaches too. A cut is
- * silent and goes one way: the cut side sends to a hardware address that nobody has. A slow way leads through a process.
+ * Network namespaces on a local bridge, each with one address that this process can also reach. A cut silently drops
+ * one direction, by sending to an unused MAC address. Delayed paths are routed through a helper process.
  */
 export class Network {
   readonly #run = process.pid % 60_000
   readonly #count: number
   #slowWays: ChildProcess | null = null
 
-  /** Why this machine has no such thing; null: it has. */
+  /** Returns why namespaces are unavailable on this machine, or null if they work. */
   static whyNot(): string | null {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'needs root on Linux'
     const network = new Network(1)
@@ -44,7 +44,7 @@ export class Network {
     this.#count = count
   }
 
-  /** Runs a command line in the namespace. */
+  /** Returns the command prefix that runs a program in the namespace. */
   prefix(index: number): string[] {
     return ['ip', 'netns', 'exec', this.#space(index)]
   }
@@ -53,12 +53,12 @@ export class Network {
     return `${this.#subnet}.${index + 1}`
   }
 
-  /** What `from` sends to `to` is lost from now on; not the other way. */
+  /** Drops all packets from `from` to `to`. The other direction is unaffected. */
   cut(from: number, to: number): void {
     ip('-n', this.#space(from), 'neigh', 'replace', this.address(to), 'lladdr', '02:00:00:00:00:01', 'dev', 'eth0')
   }
 
-  /** Lets ways be slow from now on; says why not where that cannot be. */
+  /** Starts the helper process that delays packets. Returns why it failed, or null. */
   async openSlowWays(): Promise<string | null> {
     const spaces = Array.from({ length: this.#count }, (_, i) => [this.#space(i), this.address(i)]).flat()
     const child = spawn('python3', [SLOW_WAYS, ...spaces], { stdio: ['pipe', 'pipe', 'pipe'] })
@@ -77,14 +77,14 @@ export class Network {
     return null
   }
 
-  /** What `from` sends to `to` is late from now on, and some of it is lost; not the other way. */
+  /** Delays packets from `from` to `to` and drops some. The other direction is unaffected. */
   slow(from: number, to: number, delayMs: number, lossPercent: number): void {
     this.#slowWays!.stdin!.write(`${from} ${to} ${delayMs} ${lossPercent}\n`)
     const way = [`${this.address(to)}/32`, 'dev', 'slow0', 'src', this.address(from)]
     ip('-n', this.#space(from), 'route', 'replace', ...way)
   }
 
-  /** Makes one way good. */
+  /** Restores one direction. */
   mend(from: number, to: number): void {
     const space = this.#space(from)
     spawnSync('ip', ['-n', space, 'route', 'del', `${this.address(to)}/32`, 'dev', 'slow0'])
@@ -105,7 +105,7 @@ export class Network {
     spawnSync('ip', ['link', 'del', this.#bridge])
   }
 
-  /** 10.64.0.0/10 by process: several runs do not meet. */
+  /** A subnet of 10.64.0.0/10 chosen by process id, so that concurrent runs do not collide. */
   get #subnet(): string {
     return `10.${64 + (this.#run >> 10)}.${(this.#run >> 2) & 255}`
   }

@@ -10,7 +10,7 @@ beforeAll(async () => {
   await builtMain()
 }, 60_000)
 
-test('what operators see and do of ranges, from whichever node; a node that is decommissioned ends for ever', async () => {
+test('ranges can be inspected and changed from any node, and a decommissioned node cannot restart', async () => {
   await using(async (fleet) => {
     const [first, second, third] = await fleet.star(4)
     await fleet.whole()
@@ -33,7 +33,7 @@ test('what operators see and do of ranges, from whichever node; a node that is d
     expect(stores.reduce((sum, { leaders }) => sum + leaders, 0)).toBe(4)
     expect((await second!.run('stores')).stdout).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m)
 
-    // Kept in the cluster's own records: set at one node, in force on the others. From here on nothing moves by itself.
+    // Balancer settings are cluster-wide, so they can be set on any node. After this, nothing moves automatically.
     for (const name of ['range-spread', 'leader-spread']) {
       expect(await second!.run('balancers', 'off', name)).toMatchObject({
         code: 0,
@@ -53,7 +53,7 @@ test('what operators see and do of ranges, from whichever node; a node that is d
     expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is gone for ever') })
     expect(await first!.kill('SIGTERM')).toMatchObject({ code: 0 })
     await expect(first!.start()).rejects.toThrow(
-      /this host left cluster "flockmq" for ever; start with an empty data folder/,
+      /this node has left cluster "flockmq" permanently; start with an empty data directory/,
     )
     const left = (await third!.get('/api/v1/ranges')) as RangeList
     for (const { leader, replicas } of left.ranges) {

@@ -57,7 +57,7 @@ async function client(node: number, clientId: string, fields: Parameters<Talker[
 
 let packetId = 0
 
-/** Sends, and gives the reason code of the answer and how long it took, ms. */
+/** Sends a packet, and returns the response's reason code and the latency in ms. */
 async function ask(
   talker: Talker,
   packet: Packet,
@@ -87,7 +87,7 @@ async function isReady(node: NodeProcess): Promise<boolean> {
 }
 
 test.skipIf(reason !== null)(
-  `one node is cut off: the others go on, it refuses what it cannot promise, and it heals${reason === null ? '' : ` (skipped: ${reason})`}`,
+  `a partitioned node refuses what it cannot guarantee while the others continue, then heals${reason === null ? '' : ` (skipped: ${reason})`}`,
   async () => {
     const session = await client(0, 'session')
     await session.subscribe('kept/#', 1)
@@ -105,7 +105,7 @@ test.skipIf(reason !== null)(
     await eventually(async () => (await publish(majority, 'kept/first'))[0] === SUCCESS, 'the majority goes on')
     const goesOnMs = performance.now() - cutMs
 
-    // What needs nobody else goes on.
+    // Local QoS 0 delivery needs no other node, so it still works.
     minority.send({ cmd: 'publish', topic: 'here', payload: 'now', qos: 0, retain: false, dup: false })
     await local.expect('publish')
     const [publishCode, publishMs] = await publish(minority, 'kept/second')
@@ -120,8 +120,8 @@ test.skipIf(reason !== null)(
     const { reasonCode: connectCode } = await late.connect('late')
     const connectMs = performance.now() - lateMs
     expect([publishCode, subscribeCode, connectCode]).toEqual([NOT_NOW, SERVER_BUSY, SERVER_UNAVAILABLE])
-    await eventually(async () => !(await isReady(fleet.nodes[2]!)), 'balancers are told to leave it alone')
-    // Its session goes on where the majority is.
+    await eventually(async () => !(await isReady(fleet.nodes[2]!)), 'it reports that it is not ready')
+    // The client resumes its session on the majority side.
     const again = await client(0, 'wanderer')
 
     for (const from of [0, 1, 2]) for (const to of [0, 1, 2]) if (from !== to) network.mend(from, to)
@@ -134,9 +134,9 @@ test.skipIf(reason !== null)(
     expect((await ask(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
     const topics = () => session.heard.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
     await untilReal(() => topics().includes('kept/third'))
-    // What was tried again may come twice; what the minority refused never comes.
+    // Retried messages may be duplicated, but one that the minority refused never arrives.
     expect([...new Set(topics())]).toEqual(['kept/first', 'kept/third'])
-    // A busy machine keeps no bounds: test/world/bounds.test.ts demands them in simulated time.
+    // Only print the timings, which vary on a busy machine. test/world/bounds.test.ts checks them in simulated time.
     const rows = { goesOnMs, publishMs, subscribeMs, connectMs, wholeMs }
     const told = Object.entries(rows).map(([name, ms]) => `${name} ${Math.round(ms)}`)
     process.stdout.write(`${told.join(', ')}\n`)

@@ -11,14 +11,14 @@ import { eventually, facts, type NodeProcess, using } from './fleet.ts'
 
 vi.setConfig({ testTimeout: 90_000 })
 
-/** On a machine that has the time: 8 s at p99 (issue 4); tests run beside others. */
+/** Time limit for detecting a dead node. The p99 is 8 s on an idle machine, but tests run in parallel. */
 const DEAD_MS_MAX = 20_000
 
 beforeAll(async () => {
   await builtMain()
 }, 60_000)
 
-test('three nodes from one seed are one cluster, and all of them say the same', async () => {
+test('three nodes with one seed form a cluster and report the same members', async () => {
   await using(async (fleet) => {
     const nodes = await fleet.star(3, ['--set', 'node.zone=here', '--set', 'cluster.secret=hush'])
     await fleet.agreed()
@@ -45,18 +45,18 @@ test('three nodes from one seed are one cluster, and all of them say the same', 
       expect(await node.metric('flockmq_cluster_hosts', 'state="alive"')).toBe(3)
       expect(await node.metric('flockmq_overlay_hosts')).toBe(2)
     }
-    // Any node answers for each, over an authenticated link.
+    // Any node can return the status of any other, over an authenticated link.
     for (const { id, name } of first!.members) {
       const { status } = (await nodes[0]!.get(`/api/v1/members/${id}`)) as { status: object }
       expect(status).toMatchObject({ name, hostId: id, health: { ready: true }, cluster: { members: 3 } })
     }
     await eventually(async () => (await nodes[0]!.metric('flockmq_rpc_links', 'state="open"')) >= 2, 'two links')
-    // Nothing tells the secret.
+    // The secret appears in no output.
     for (const node of nodes) expect(`${node.output}${table}`).not.toContain('hush')
   })
 })
 
-test('each node knows the services of all, where they are, and which have gone', async () => {
+test('each node discovers the services of all nodes, their addresses, and their removal', async () => {
   await using(async (fleet) => {
     const nodes = await fleet.star(3, ['--set', 'node.zone=here'])
     const [first, second, third] = nodes as [NodeProcess, NodeProcess, NodeProcess]
@@ -103,7 +103,7 @@ test('three nodes with one list of seeds and cluster.expect found one cluster to
   })
 })
 
-test('whoever starts first, the seed founds; it comes back with its folder, and with an empty one', async () => {
+test('the seed founds the cluster in any start order, and rejoins with its own or an empty data directory', async () => {
   await using(async (fleet) => {
     const [port] = await freePorts(1)
     const others = [fleet.add(['--seed', at(port!)]), fleet.add(['--seed', at(port!)])]
@@ -119,7 +119,8 @@ test('whoever starts first, the seed founds; it comes back with its folder, and 
     const [after] = await fleet.agreed()
     expect(after!.cluster).toEqual(before!.cluster)
 
-    // Another host at the same place: it founds for itself, since it has no seeds, and gives that up when it meets the others.
+    // The replacement has the same address but no seeds. It founds its own cluster, and dissolves it when it meets the
+    // others.
     await seed.kill()
     rmSync(seed.data, { recursive: true })
     await seed.start()
@@ -131,7 +132,7 @@ test('whoever starts first, the seed founds; it comes back with its folder, and 
   })
 })
 
-test('a killed node is dead to all in time, and comes back on its folder as the same member', async () => {
+test('a killed node is declared dead in time, and rejoins as the same member', async () => {
   await using(async (fleet) => {
     const [first, second, killed] = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.whole()
@@ -142,7 +143,7 @@ test('a killed node is dead to all in time, and comes back on its folder as the 
       return seen.every((member) => member!.state === 'dead')
     }, 'known dead')
     expect(deadMs).toBeLessThan(DEAD_MS_MAX)
-    expect(first.output).toContain(`Host n3 at ${before.address} is dead`)
+    expect(first.output).toContain(`Node n3 at ${before.address} is dead`)
 
     expect((await first.get(`/api/v1/members/${before.id}`)) as object).toMatchObject({ code: 'TIMEOUT' })
 
@@ -159,14 +160,14 @@ test('a killed node is dead to all in time, and comes back on its folder as the 
   })
 })
 
-test('a stopped node is a pause that others hear of at once', async () => {
+test('a clean stop is announced immediately and logs no warning on the peer', async () => {
   await using(async (fleet) => {
     const [first, paused] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
     await fleet.whole()
     const { address } = (await first.sees(paused))!
     expect(await paused.kill('SIGTERM')).toMatchObject({ code: 0, stderr: '' })
-    await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it pauses', 5_000)
-    expect(first.output).toContain(`Host n2 at ${address} pauses: it is expected back`)
+    await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped', 5_000)
+    expect(first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`)
     expect(await first.metric('flockmq_cluster_state_changes_total', 'state="suspect"')).toBe(0)
     expect(await first.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
     expect(await first.metric('flockmq_cluster_hosts', 'state="dead"')).toBe(0)
@@ -177,10 +178,15 @@ test('a stopped node is a pause that others hear of at once', async () => {
     const late = fleet.add(['--seed', first.address])
     await late.start()
     await eventually(async () => (await late.sees(paused))?.stopped === true, 'a later member knows of the stop')
+    // With the Raft link's backoff, 15 failed attempts take longer than the delay of the warning.
+    const attempts = () => first.metric('flockmq_rpc_attempts_failed_total', 'kind="raft"')
+    await eventually(async () => (await attempts()) >= 15, 'the link has been down for more than 5 s')
+    expect(first.output).toContain('Connection to node n2 closed')
+    expect(first.output).not.toContain('Cannot connect to node')
   })
 })
 
-test('a node that stands still is suspected, refutes that, and stays', async () => {
+test('a paused node is suspected, refutes that, and stays a member', async () => {
   await using(async (fleet) => {
     const [first, still] = (await fleet.star(3)) as [NodeProcess, NodeProcess]
     await fleet.whole()
@@ -196,7 +202,7 @@ test('a node that stands still is suspected, refutes that, and stays', async () 
   })
 })
 
-test('a wrong secret gets nobody in, and is counted', async () => {
+test('a node with the wrong secret cannot join, and its packets are counted', async () => {
   await using(async (fleet) => {
     const right = fleet.add(['--set', 'cluster.secret=right,old'])
     await right.start()
@@ -206,17 +212,17 @@ test('a wrong secret gets nobody in, and is counted', async () => {
     await Promise.all([wrong.start(), old.start(), none.start()])
     const refused = (reason: string) => right.metric('flockmq_cluster_packets_refused_total', `reason="${reason}"`)
     await eventually(async () => (await refused('undecryptable')) > 0 && (await refused('plain')) > 0, 'both counted')
-    await eventually(async () => (await right.sees(old))?.state === 'alive', 'the ring lets the old secret in')
+    await eventually(async () => (await right.sees(old))?.state === 'alive', 'the key ring accepts the old secret')
     expect((await right.members()).members.map(({ name }) => name)).toEqual(['n1', 'n3'])
     expect(right.output).toContain('they are encrypted with another cluster.secret')
     for (const node of [wrong, none]) {
       expect(await node.run('members')).toMatchObject({ code: 4 })
-      expect(node.output).toContain(`Waits for a member of cluster "flockmq" at ${right.address}`)
+      expect(node.output).toContain(`Waiting for a member of cluster "flockmq" at ${right.address}`)
     }
   })
 })
 
-test('certificates instead of a secret: who has none of this authority gets no answer', async () => {
+test('with mutual TLS, a node with a certificate from another CA cannot make calls', async () => {
   const [own, foreign] = [new Authority(), new Authority('Somebody else')]
   try {
     await using(async (fleet) => {
@@ -244,18 +250,18 @@ test('certificates instead of a secret: who has none of this authority gets no a
   }
 })
 
-test('members are watched', async () => {
+test('the member list can be watched', async () => {
   await using(async (fleet) => {
     const [node] = (await fleet.star(1)) as [NodeProcess]
     const watching = await spawnCli(['members', '--watch', '--data', node.data])
     await watching.waitFor(/(^cluster .*\nNAME .*\nn1\* .*\n){2}/m)
     await node.kill()
-    // Gone before it was asked, or while it was.
+    // The node may stop either before or during the next request.
     expect(await watching.finished).toMatchObject({ stderr: expect.stringMatching(/^flockmq: (No|Cannot) [^\n]+\n$/) })
   })
 })
 
-test('the seeds reach a node in the background; of two default nodes the second says what to change', async () => {
+test('seeds reach a background node, and a port conflict between two default nodes is explained', async () => {
   await using(async (fleet) => {
     const first = fleet.add()
     await first.start()
@@ -279,7 +285,7 @@ test('the seeds reach a node in the background; of two default nodes the second 
   })
 })
 
-test('a fresh cluster of one dissolves into an older one; with a message of a user in it, both stay', async () => {
+test('a fresh single-node cluster dissolves into an older one, unless it holds user data', async () => {
   await using(async (fleet) => {
     const older = fleet.add()
     await older.start()

@@ -7,7 +7,7 @@ import { eventually, type NodeProcess, using } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=rocksdb']
 
-/** A persistent session: what was sent to it while it was away comes when it is back, wherever that is. */
+/** Connects with a persistent session and collects its messages. */
 async function session(node: NodeProcess, clientId: string): Promise<{ client: MqttClient; got: string[] }> {
   const client = connect(`mqtt://${node.listener('tcp')}`, { clientId, clean: false, reconnectPeriod: 0 })
   const got: string[] = []
@@ -22,7 +22,7 @@ async function publish(node: NodeProcess, messages: readonly string[]): Promise<
   await client.endAsync()
 }
 
-test('what was acknowledged is on a majority: it outlives the node that acknowledged it, and its disk', async () => {
+test('an acknowledged message survives the loss of the acknowledging node and its disk', async () => {
   await using(async (fleet) => {
     const [first, second, third] = (await fleet.star(3, ON_DISK)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.replicated(3)
@@ -39,7 +39,7 @@ test('what was acknowledged is on a majority: it outlives the node that acknowle
   })
 })
 
-test('a node whose disk has lost writes gives its replicas up, and is made anew from the others', async () => {
+test('a node whose disk has lost writes discards its replicas and rebuilds them from the others', async () => {
   await using(async (fleet) => {
     const [first, second, third] = (await fleet.star(3, ON_DISK)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.replicated(3)
@@ -56,7 +56,7 @@ test('a node whose disk has lost writes gives its replicas up, and is made anew 
     await fleet.whole()
     expect(third.output).toMatch(/the replica here is given up, the disk has lost writes/)
     await fleet.replicated(3)
-    // Nothing is lost with the first one: the third one has all of it again.
+    // Killing the first node loses nothing, because the third has been rebuilt.
     await first.kill()
     await publish(third, ['3'])
     const after = await session(third, 'c1')

@@ -13,7 +13,7 @@ interface Client {
   got: string[]
 }
 
-/** With a persistent session. */
+/** Connects a client with a persistent session. */
 async function connect(port: number, id: string, protocolVersion: 4 | 5): Promise<Client> {
   const properties = protocolVersion === 5 ? { properties: { sessionExpiryInterval: 60 } } : {}
   const options = { clientId: id, protocolVersion, clean: false, reconnectPeriod: 0, ...properties }
@@ -27,7 +27,7 @@ async function connect(port: number, id: string, protocolVersion: 4 | 5): Promis
   return client
 }
 
-/** What a client is told that comes to that port. */
+/** Returns the CONNACK that a new client gets on this port. */
 function answerAt(port: number, protocolVersion: 4 | 5): Promise<IConnackPacket> {
   const client = begin(`mqtt://127.0.0.1:${port}`, { clientId: 'asks', protocolVersion, reconnectPeriod: 0 })
   client.on('error', () => {})
@@ -40,7 +40,7 @@ function answerAt(port: number, protocolVersion: 4 | 5): Promise<IConnackPacket>
 
 const counts = (info: RebalanceInfo) => info.nodes.map(({ connections }) => connections)
 
-/** Both nodes take part, as that one sees it. */
+/** Waits until this node sees both nodes as ready for rebalancing. */
 async function ready(node: NodeProcess): Promise<void> {
   await eventually(async () => {
     const { nodes } = (await node.get('/api/v1/rebalance')) as RebalanceInfo
@@ -48,7 +48,7 @@ async function ready(node: NodeProcess): Promise<void> {
   }, 'two nodes that are ready')
 }
 
-test('a node that joins gets clients of the first one, with their sessions', { timeout: 120_000 }, async () => {
+test('rebalancing moves clients and their sessions to a new node', { timeout: 120_000 }, async () => {
   await using(async (fleet) => {
     const [first, second] = (await freePorts(2)) as [number, number]
     const at = (port: number) =>
@@ -68,17 +68,17 @@ test('a node that joins gets clients of the first one, with their sessions', { t
     expect(look.stdout).toMatch(/^n2 +0 +- +-$/m)
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
-    // The node that is asked is not the one that gives.
+    // Send the command to a different node than the one that sheds clients.
     const done = await n2.run('rebalance', '--rate', '40')
     expect(done).toMatchObject({ code: 0, stderr: '' })
     const moved = () => clients.filter(({ mqtt }) => !mqtt.connected)
-    await eventually(async () => moved().length === 6, 'six are sent away')
+    await eventually(async () => moved().length === 6, 'six are redirected')
     for (const { told } of moved()) {
       expect(told).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: `127.0.0.1:${second}` } })
     }
     expect(await n1.metric('flockmq_mqtt_moved_total')).toBe(6)
 
-    // What comes while they are on their way is theirs as well.
+    // Messages published while the clients are moving must reach them too.
     const publisher = clients.find(({ mqtt }) => mqtt.connected)!
     const away = moved()
     for (const { id } of away) await publisher.mqtt.publishAsync(`to/${id}`, id, { qos: 1 })
@@ -94,7 +94,7 @@ test('a node that joins gets clients of the first one, with their sessions', { t
     expect((await n1.run('rebalance')).stdout).toContain('No node is more than 20 % above the mean.')
     expect(moved()).toEqual([])
 
-    // Before its maintenance a node is free of clients and leaders, and takes no new ones.
+    // A drained node has no clients or leaders, and accepts no new ones.
     const drained = await n2.run('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
     expect(drained.stdout).toMatch(/^n1 has no clients and leads nothing that another node could: stop it$/m)
@@ -103,14 +103,14 @@ test('a node that joins gets clients of the first one, with their sessions', { t
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }
       return services.mqtt.filter(({ draining }) => !draining).length
     }
-    await eventually(async () => (await takes()) === 1, 'others hear that it takes no clients')
+    await eventually(async () => (await takes()) === 1, 'the other node learns that it accepts no clients')
     await expect(connect(first, 'late', 5)).rejects.toThrow(/0x9c|156|Use another server/i)
     expect((await n1.run('status')).code).toBe(4)
     expect((await n1.run('drain', 'n2')).stderr).toContain('Cannot drain n2: no other node')
     expect((await n1.run('drain', '--cancel')).stdout).toBe('n1 serves clients\n')
     await (await connect(first, 'late', 5)).mqtt.endAsync(true)
 
-    // A tenant may have nodes of its own; set at one node, in force on the other.
+    // A traffic rule that is set on one node applies on the other.
     const set = await n2.run('traffic', 'set', 'def', '--tag', 'gold')
     expect(set.stdout).toMatch(new RegExp(`^def +gold +any +n2 \\(127.0.0.1:${second}\\)$`, 'm'))
     await eventually(async () => (await answerAt(first, 5)).reasonCode === 0x9c, 'the other node follows the rule')
@@ -129,7 +129,9 @@ test('a node that joins gets clients of the first one, with their sessions', { t
   })
 })
 
-test('3.x clients go too, at the rate; it can be stopped; wrong wishes are refused', { timeout: 120_000 }, async () => {
+test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rejects invalid requests', {
+  timeout: 120_000,
+}, async () => {
   await using(async (fleet) => {
     const [n1, n2] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
     await ready(n2)

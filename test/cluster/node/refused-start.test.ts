@@ -32,7 +32,7 @@ test('a copy of a running node and a decommissioned node refuse to start', async
     third.signal('SIGCONT')
     expectRefusal(await copy.ends(), new RegExp(`in use at ${third.address}, so this data directory is a copy`))
     expect(await first.sees(third)).toMatchObject({ state: 'alive', address: before!.address, rpc: before!.rpc })
-    expect(first.output).not.toContain('was restarted')
+    expect(first.output).not.toContain('restarted')
 
     await third.kill('SIGTERM')
     await eventually(async () => (await first.sees(third))!.state === 'dead', 'it is down')

@@ -41,7 +41,7 @@ async function ranges(node: NodeProcess): Promise<RangeInfo[]> {
   return ((await node.get('/api/v1/ranges')) as { ranges: RangeInfo[] }).ranges
 }
 
-/** The nodes with a voter of each range, as `node` shows them. */
+/** Returns the voters of each range, as `node` reports them. */
 async function voters(node: NodeProcess): Promise<string[]> {
   return (await ranges(node)).map(({ id, leader, replicas }) => {
     const names = replicas.filter(({ kind }) => kind === 'voter').map((replica) => replica.node)
@@ -53,7 +53,7 @@ async function ready(node: NodeProcess): Promise<boolean> {
   return (await fetch(`${node.api}/readyz`)).ok
 }
 
-/** Three nodes that hold everything behind two that have the clients. */
+/** Starts three storage nodes and two nodes that only serve clients. */
 async function workloads(fleet: Fleet): Promise<{ fronts: NodeProcess[]; stores: NodeProcess[] }> {
   const first = fleet.add(STORES)
   await first.start()
@@ -71,19 +71,19 @@ async function workloads(fleet: Fleet): Promise<{ fronts: NodeProcess[]; stores:
   return { fronts, stores }
 }
 
-test('two nodes with clients before three with ranges are one broker', async () => {
+test('two MQTT nodes and three storage nodes behave as one broker', async () => {
   await using(async (fleet) => {
     const { fronts, stores } = await workloads(fleet)
     const [a, b] = fronts as [NodeProcess, NodeProcess]
     for (const store of stores) expect(store.output).not.toMatch(/\(tcp\)/)
 
-    // They follow subscriptions, and no queues.
+    // The MQTT nodes replicate routes but no queues.
     for (const front of fronts) {
       expect(await front.metric('flockmq_range_voters', '"dist-1"')).toBe(3)
       expect(await front.metric('flockmq_range_voters', '"inbox-1"')).toBe(0)
     }
 
-    // Live subscribers and persistent ones, here and there, all three qualities.
+    // Clean and persistent subscribers on both nodes, at all three QoS levels.
     const live = await connect(b, { clientId: 'live' })
     await live.mqtt.subscribeAsync('t/#', { qos: 2 })
     const held = await connect(b, { clientId: 'held', clean: false })
@@ -103,7 +103,7 @@ test('two nodes with clients before three with ranges are one broker', async () 
     expect(await b.metric('flockmq_inbox_feeds_watching')).toBe(1)
     for (const qos of [0, 1, 2]) expect(came(held.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
 
-    // The session goes on at the other one, and when the node is gone that its queue comes from.
+    // The session resumes on the other node, and survives the loss of the node that leads its queue.
     await held.mqtt.endAsync()
     await publisher.mqtt.publishAsync('t/away', '1', { qos: 1 })
     const back = await connect(a, { clientId: 'held', clean: false })
@@ -124,7 +124,7 @@ test('two nodes with clients before three with ranges are one broker', async () 
   })
 })
 
-test('a service that no node has is named, until one has it; a node without api shows its health alone', async () => {
+test('a service that no node runs is reported until one does, and a node without the api role serves only its health', async () => {
   await using(async (fleet) => {
     const first = fleet.add(['--set', 'node.roles=mqtt,dist,inbox,api'])
     await first.start()

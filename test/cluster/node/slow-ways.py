@@ -1,10 +1,10 @@
-"""Ways between network namespaces that lose and delay.
+"""Forwards packets between network namespaces, with delay and loss.
 
     python3 slow-ways.py NAMESPACE ADDRESS [NAMESPACE ADDRESS ...]
 
-gives each namespace a device `slow0`; what is routed into it goes on to the namespace that has the address. Each line on
-stdin is `FROM TO DELAY_MS LOSS_PERCENT`, by place in the arguments. Prints `ready`, and `ok` for each line. Ends, and takes
-the devices away, at the end of stdin.
+Gives each namespace a device `slow0`, whose packets are forwarded to the namespace that has their destination. Each line on
+stdin is `FROM TO DELAY_MS LOSS_PERCENT`, with namespaces given by index. Prints `ready`, and `ok` for each line. At the
+end of stdin, it removes the devices and exits.
 """
 
 import fcntl
@@ -33,7 +33,7 @@ def open_tun(space):
     device = f"s{os.getpid()}x{spaces.index(space)}"
     fd = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
     fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH", device.encode(), IFF_TUN | IFF_NO_PI))
-    # The device moves; the descriptor stays here.
+    # The file descriptor keeps working after the device moves into the namespace.
     sh(f"ip link set {device} netns {space} name slow0")
     sh(f"ip -n {space} link set slow0 up")
     for key in ("all", "slow0"):

@@ -7,10 +7,10 @@ import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
-/** A feature that the next version has and this one has not. */
+/** A feature that only the simulated next version has. */
 const FEATURE = 'made-up'
 const NEXT = '99.0.0+made-up'
-/** State that outlives the process: the fleet's own setting is before it. */
+/** Overrides the fleet's default engine, so that state survives a restart. */
 const ON_DISK = ['--set', 'store.engine=auto']
 
 const folder = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
@@ -21,7 +21,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-/** This build, with another version and one feature more. */
+/** Builds a copy of this program with another version and one more feature. */
 async function buildOfNextVersion(): Promise<string> {
   const build = dirname(await builtMain())
   cpSync(build, join(folder, 'build'), { recursive: true, filter: (path) => path !== join(build, 'dev') })
@@ -47,7 +47,7 @@ async function connect(node: NodeProcess, clientId: string, got: string[] = []):
   return client
 }
 
-/** A node that stops is asked for by nobody until it is back, and all is replicated again. */
+/** Restarts a node and waits until all ranges are fully replicated again. */
 async function restart(fleet: Fleet, node: NodeProcess, program?: string): Promise<void> {
   expect(await node.kill('SIGTERM')).toMatchObject({ code: 0 })
   await node.start(program)
@@ -55,7 +55,7 @@ async function restart(fleet: Fleet, node: NodeProcess, program?: string): Promi
   await fleet.replicated(3)
 }
 
-/** Until it is taken: with one node away there is a moment without a leader. */
+/** Publishes until it is acknowledged, because there is briefly no leader after a node stops. */
 async function publish(node: NodeProcess, payload: string): Promise<void> {
   let refused: unknown = null
   const attempt = async () => {
@@ -76,10 +76,10 @@ async function publish(node: NodeProcess, payload: string): Promise<void> {
   })
 }
 
-test('node after node gets the next version, and back while not all have it; then the feature holds', async () => {
+test('a rolling upgrade can be rolled back until all nodes are upgraded, and then opens the feature gate', async () => {
   await using(async (fleet) => {
     const [first, second, third] = [fleet.add(ON_DISK), fleet.add(), fleet.add()]
-    // A cluster that the next version founds relies on the feature from its first moment on.
+    // Found the cluster with the current version, because the next one would open the gate immediately.
     await first.start()
     for (const node of [second, third]) node.args = ['--seed', first.address, ...ON_DISK]
     await Promise.all([second.start(next), third.start(next)])
@@ -94,7 +94,7 @@ test('node after node gets the next version, and back while not all have it; the
     await reader.endAsync()
     await publish(third, 'mixed')
 
-    // Not all can do it, so nobody relies on it: there is a way back.
+    // The gate stays closed while any node lacks the feature, so a downgrade is possible.
     await restart(fleet, second)
     expect(await versions(first)).toEqual([old, old, NEXT])
     await publish(second, 'back')
@@ -110,7 +110,7 @@ test('node after node gets the next version, and back while not all have it; the
     expect(await second.run('gates', 'release')).toMatchObject({ code: 0 })
     await gateIs(new RegExp(`^${FEATURE} +open`, 'm'))
 
-    // From now on all rely on it. A program that lacks it is told so, and ends; the others go on.
+    // Once the gate is open, an old version exits with an error, and the other nodes continue.
     await third.kill('SIGTERM')
     const refused = await third.ends()
     expect(refused.code).toBe(1)

@@ -7,13 +7,18 @@ export interface OverlayChaosResult {
   hosts: number
   lossPercent: number
   writes: number
-  /** From the end of the cuts, still with loss, until all views were equal to what the owners wrote; null: too late. */
+  /**
+   * Time from the end of the partitions until all views matched the owners' writes, still under packet loss. Null on
+   * timeout.
+   */
   settledMs: number | null
   resets: number
   problems: string[]
 }
 
-/** Hosts as they are while everything goes wrong, and write all the time. Then the network heals, and nobody writes. */
+/**
+ * Runs nodes that write continuously under network faults and crashes, then heals the network and checks convergence.
+ */
 export function runOverlayChaos(seed: number, hostsMax: number, chaosMs: number): OverlayChaosResult {
   const draw = seededRandom(seed * 6_151)
   const hosts = 2 + Math.floor(draw.float() ** 2 * (hostsMax - 1))
@@ -22,7 +27,7 @@ export function runOverlayChaos(seed: number, hostsMax: number, chaosMs: number)
     seed,
     hosts,
     network: { lossPercent, duplicatePercent: draw.below(3) * 5, delayMsMax: [5, 30, 100][draw.below(3)]! },
-    // Deletions are forgotten while others are away, and answers do not hold everything.
+    // Small limits, so that tombstones are purged during outages and replies are truncated.
     overlay: {
       tombstoneKeepMs: [500, 5_000, 60_000][draw.below(3)]!,
       answerBytesMax: [17_000, 60_000][draw.below(2)]!,

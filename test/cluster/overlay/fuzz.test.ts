@@ -13,10 +13,10 @@ import { Wires } from './wires.ts'
 const PAYLOADS = Number(process.env.FUZZ ?? 3_000)
 
 /**
- * A member of the cluster that says anything at all: well-formed messages of lies, and bytes that are none. Nothing is
- * thrown, everything stays bounded, our own entries stay ours, and when it is silent the others agree again.
+ * Feeds a node false but well-formed messages, and random bytes, from a cluster member. Nothing may throw, state must
+ * stay bounded, the node's own entries must not change, and the views must converge afterwards.
  */
-test(`${PAYLOADS} payloads of a host gone mad`, { timeout: 600_000 }, () => {
+test(`${PAYLOADS} payloads from a faulty member`, { timeout: 600_000 }, () => {
   const random = seededRandom(11)
   const wires = new Wires(3)
   const [victim, mad, other] = wires.nodes

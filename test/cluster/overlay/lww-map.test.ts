@@ -19,7 +19,7 @@ function map(): HintMap {
   return new HintMap(DRIFT_MS)
 }
 
-test('a later time wins, then the greater host, then a deletion, then the greater value, then the longer life', () => {
+test('writes are ordered by timestamp, node id, tombstone, value and then TTL', () => {
   const rising = [
     hint({}),
     hint({ ttlMs: 10_001 }),
@@ -33,7 +33,7 @@ test('a later time wins, then the greater host, then a deletion, then the greate
   })
 })
 
-test('what is known stays, what is newer replaces it, and is later than all that was heard', () => {
+test('only a newer write replaces a hint, and local writes are newer than all that were seen', () => {
   const hints = map()
   expect(hints.merge(hint({ timestamp: (NOW + 500) * 1024 }), NOW)).toEqual({ previous: undefined, evicted: null })
   expect(hints.merge(hint({}), NOW)).toBe('older')
@@ -43,7 +43,7 @@ test('what is known stays, what is newer replaces it, and is later than all that
   expect(hints.get('x')).toMatchObject({ by: h2 })
 })
 
-test('hints from the future are refused, and do not move our clock; those that are over as well', () => {
+test('future and expired hints are refused and do not advance the clock', () => {
   const hints = map()
   expect(hints.merge(hint({ timestamp: (NOW + DRIFT_MS + 1) * 1024 }), NOW)).toBe('ahead')
   expect(hints.merge(hint({ timestamp: (NOW - 10_000) * 1024 }), NOW)).toBe('late')
@@ -51,7 +51,7 @@ test('hints from the future are refused, and do not move our clock; those that a
   expect([hints.size, hints.sum]).toEqual([0, [0, 0]])
 })
 
-test('hints expire, and sums with them', () => {
+test('expired hints are removed from the map and the checksums', () => {
   const hints = map()
   hints.merge(hint({ ttlMs: 100 }), NOW)
   hints.merge(hint({ key: 'y', ttlMs: 200 }), NOW)
@@ -65,7 +65,7 @@ test('hints expire, and sums with them', () => {
   expect([hints.size, hints.sum]).toEqual([0, [0, 0]])
 })
 
-test('a deletion outlives whatever it deleted', () => {
+test('a tombstone outlives the hint that it deletes', () => {
   const hints = map()
   const old = hint({ ttlMs: HINT_TTL_MS_MAX })
   hints.merge(old, NOW)
@@ -77,7 +77,7 @@ test('a deletion outlives whatever it deleted', () => {
   expect(hints.size).toBe(0)
 })
 
-test('at the limit the oldest makes room, and what is older still is not taken', () => {
+test('a full map evicts its oldest hint and refuses older ones', () => {
   const hints = map()
   for (let i = 1; i <= HINTS_MAX; i++) hints.merge(hint({ key: `k${i}`, timestamp: NOW * 1024 + i }), NOW)
   expect(hints.merge(hint({ key: 'older' }), NOW)).toBe('older')
@@ -87,7 +87,7 @@ test('at the limit the oldest makes room, and what is older still is not taken',
   expect([hints.size, hints.get('k1'), hints.get('k2')?.key]).toEqual([HINTS_MAX, undefined, 'k2'])
 })
 
-test('who comes between the oldest goes in its turn', () => {
+test('a hint inserted among the eviction candidates is evicted in order', () => {
   const hints = map()
   const evicted = (timestamp: number) => {
     const merged = hints.merge(hint({ key: `k${timestamp}`, timestamp: NOW * 1024 + timestamp }), NOW)
@@ -97,7 +97,7 @@ test('who comes between the oldest goes in its turn', () => {
   expect([100_000, 35, 100_001, 100_002, 100_003].map(evicted)).toEqual(['k10', 'k20', 'k30', 'k35', 'k40'])
 })
 
-test('a full map keeps the newest, in whatever order they come', () => {
+test('a full map keeps the newest hints in any insertion order', () => {
   const random = seededRandom(3)
   const all = Array.from({ length: HINTS_MAX + 1_000 }, (_, i) => hint({ key: `k${i}`, timestamp: NOW * 1024 + i }))
   const show = (hints: HintMap) => [...hints.values()].map(({ key }) => key).sort()
@@ -112,7 +112,7 @@ test('a full map keeps the newest, in whatever order they come', () => {
   expect(show(shuffled)).toEqual(newest)
 })
 
-test.each(seeds(50))('the same hints in any order make the same map, and the same sums, seed %i', (seed) => {
+test.each(seeds(50))('the same hints in any order give the same map and checksums, seed %i', (seed) => {
   const random = seededRandom(seed)
   const all = Array.from({ length: 300 }, () =>
     hint({
@@ -135,7 +135,7 @@ test.each(seeds(50))('the same hints in any order make the same map, and the sam
   }
 })
 
-test('sums differ where a hint does, in its bucket only', () => {
+test('a changed hint changes only the checksum of its bucket', () => {
   const changes: Partial<Hint>[] = [{ value: bytes('w') }, { value: null }, { by: h2 }, { timestamp: NOW * 1024 + 1 }]
   for (const change of [...changes, { ttlMs: 10_001 }]) {
     const [a, b] = [map(), map()]

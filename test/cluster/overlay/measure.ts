@@ -1,6 +1,6 @@
 import { SimOverlay, type SimOverlayOptions } from './sim-overlay.ts'
 
-/** Hosts that found each other and are quiet; each is a member with some keys. */
+/** Returns a converged, idle cluster in which each node has joined an agent and set some keys. */
 export function quietOverlay(options: SimOverlayOptions): SimOverlay {
   const overlay = new SimOverlay({ ...options, start: true })
   for (const host of overlay.hosts) {
@@ -14,16 +14,16 @@ export function quietOverlay(options: SimOverlayOptions): SimOverlay {
 
 export interface Cost {
   hosts: number
-  /** Payloads that a host sends while nothing happens, per second, and their bytes. */
+  /** Payloads per second that an idle node sends. `idleBytes` is their size. */
   idlePayloads: number
   idleBytes: number
-  /** Bytes that one change of 60 bytes costs each host, sent; and until all have it, in ms: median, and longest. */
+  /** Bytes that each node sends for one 60-byte change, and the median and maximum time for it to spread. */
   changeBytes: number
   changeMs: [number, number]
-  /** The same for a hint. */
+  /** The same measurements for a hint. */
   hintBytes: number
   hintMs: [number, number]
-  /** A host that comes: until it has all entries, since it has found all hosts; and bytes that all sent for it. */
+  /** Time from a new node seeing all members until it has all entries, and the bytes sent for that. */
   joinMs: number | null
   joinBytes: number
 }

@@ -2,7 +2,7 @@ import type { HostId } from '../../../src/base/ids.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { bytes } from './sim-overlay.ts'
 
-/** Every message, with its bytes: type | length | body. */
+/** One sample of each message, with its encoding: type | length | body. */
 export const MESSAGES: [string, Message, string][] = [
   [
     'digest: asks, sum over the hints, two positions',

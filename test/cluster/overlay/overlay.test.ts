@@ -14,7 +14,7 @@ const keys = (node: WiredNode, prefix = '') =>
   node.core.keys(prefix).map(({ host, key, value }) => `${key} ${host} ${text(value)}`)
 
 describe('members and keys', () => {
-  test('a member joins, changes and leaves, and everybody hears of it, itself too', () => {
+  test('a join, an update and a leave are reported on all nodes, including the local one', () => {
     const wires = new Wires(5)
     const [a, ...others] = wires.nodes
     a!.join('mqtt', '1')
@@ -37,7 +37,7 @@ describe('members and keys', () => {
     for (const node of others) expect([node.told(), members(node, 'mqtt')]).toEqual([['member-left mqtt h0'], []])
   })
 
-  test('keys of one name are of each host its own', () => {
+  test('each node has its own value for a key', () => {
     const wires = new Wires(3)
     for (const node of wires.nodes) node.set('range/1', node.id)
     wires.nodes[0]!.set('other', 'x')
@@ -53,13 +53,13 @@ describe('members and keys', () => {
     expect(keys(wires.nodes[0]!, 'range/')).toEqual(['range/1 h0 h0', 'range/1 h2 h2'])
   })
 
-  test('writes of one turn leave together, at once', () => {
+  test('writes made in one turn are sent together', () => {
     const wires = new Wires(2)
     wires.run(5_000)
     wires.sent.length = 0
     for (let i = 0; i < 20; i++) wires.nodes[0]!.set(`k${i}`)
     wires.run(LAN.batchMs)
-    // A position, the question, the delta.
+    // The digest, the request, and the delta.
     expect(wires.sent.map(({ messages }) => messages.map(({ type }) => type))).toEqual([
       ['digest'],
       ['digest'],
@@ -68,7 +68,7 @@ describe('members and keys', () => {
     expect(keys(wires.nodes[1]!)).toHaveLength(20)
   })
 
-  test('what one interval lost comes with the next', () => {
+  test('lost gossip is repaired in the next interval', () => {
     const wires = new Wires(2)
     wires.passes = () => false
     wires.nodes[0]!.set('k')
@@ -79,19 +79,19 @@ describe('members and keys', () => {
     expect(keys(wires.nodes[1]!)).toEqual(['k h0 '])
   })
 
-  test('what was asked for and did not come is asked for again', () => {
+  test('a request is repeated if its delta is lost', () => {
     const wires = new Wires(2, { syncIntervalMs: 1e9 })
     wires.run(5_000)
     const [a, b] = wires.nodes
     let lost = 0
-    // More than there are rounds of rumours.
+    // Drop more deltas than there are gossip rounds.
     wires.passes = () => !(wires.sent.at(-1)!.messages.some(({ type }) => type === 'delta') && lost++ < 4)
     a!.set('k')
     wires.run(3_000)
     expect([lost, keys(b!)]).toEqual([5, ['k h0 ']])
   })
 
-  test('who hears of news from several asks one of them', () => {
+  test('a change announced by several peers is requested from only one', () => {
     const wires = new Wires(4, { syncIntervalMs: 1e9 })
     wires.run(5_000)
     const [a, b, c, d] = wires.nodes
@@ -105,7 +105,7 @@ describe('members and keys', () => {
     expect(wires.sent.filter(({ from }) => from === 'h1').map(({ to }) => to)).toEqual(['h0', 'h0'])
   })
 
-  test('more than one answer holds comes in several, one after the other', () => {
+  test('entries that exceed one reply arrive in several', () => {
     const wires = new Wires(2)
     wires.run(2_000)
     for (let i = 0; i < 30; i++) wires.nodes[0]!.set(`k${i}`, 'x'.repeat(VALUE_BYTES_MAX))
@@ -118,7 +118,7 @@ describe('members and keys', () => {
 })
 
 describe('hosts', () => {
-  test('entries go with their host, and are asked for again when it is back', () => {
+  test('entries are dropped when their node dies, and requested again when it returns', () => {
     const wires = new Wires(3)
     const [a, b] = wires.nodes
     b!.join('mqtt')
@@ -128,7 +128,7 @@ describe('hosts', () => {
     a!.down(b!)
     expect(a!.told()).toEqual(['member-left mqtt h1', 'key-deleted k h1'])
     expect([members(a!, 'mqtt'), keys(a!)]).toEqual([[], []])
-    // The third still sees it, and what it tells of it is not used.
+    // The third node still sees it, but the entries that it forwards are ignored.
     wires.run(5_000)
     expect(keys(a!)).toEqual([])
     a!.up(b!)
@@ -136,7 +136,7 @@ describe('hosts', () => {
     expect(a!.told()).toEqual(['member-joined mqtt h1', 'key-set k h1'])
   })
 
-  test('another life replaces the one before, and relays of that one are not listened to', () => {
+  test("a restart replaces a node's entries, and forwarded entries of the old process are ignored", () => {
     const wires = new Wires(3)
     const [a, b, c] = wires.nodes
     b!.join('mqtt', 'old')
@@ -158,7 +158,7 @@ describe('hosts', () => {
     expect(keys(a!)).toEqual(['x h1 1'])
   })
 
-  test('of hosts that the underlay does not show nothing is taken, whoever sends it', () => {
+  test('entries of non-members are ignored, whichever node sends them', () => {
     const wires = new Wires(2)
     const [a] = wires.nodes
     const delta: Delta = {
@@ -175,7 +175,7 @@ describe('hosts', () => {
     expect(keys(a!)).toEqual(['x h1 1'])
   })
 
-  test('a new host asks each host for its own entries, so that nothing comes twice', () => {
+  test("a new node requests each node's entries from their owner, so none is sent twice", () => {
     const wires = new Wires(8)
     for (const node of wires.nodes) node.set('k', 'x'.repeat(500))
     wires.run(5_000)
@@ -188,7 +188,7 @@ describe('hosts', () => {
     expect(fresh.core.counters.staleDeltas).toBe(before)
   })
 
-  test('deletions are forgotten everywhere, and a host that missed one reads all anew', () => {
+  test('tombstones are purged everywhere, and a node that missed one resynchronizes', () => {
     const wires = new Wires(3)
     const [a, b, c] = wires.nodes
     for (const key of ['x', 'y', 'z']) a!.set(key)
@@ -211,7 +211,7 @@ describe('lies', () => {
     ...{ entries: [{ key: 'kx', value: bytes('lie'), version: 50 }], ...fields },
   })
 
-  test('what somebody tells of a host is put right by that host', () => {
+  test('an owner corrects forged entries about itself', () => {
     const wires = new Wires(4)
     const [a, b, ...others] = wires.nodes
     a!.set('x', 'truth')
@@ -223,7 +223,7 @@ describe('lies', () => {
     expect(a!.core.counters.refutations).toBeGreaterThan(0)
   })
 
-  test('nobody writes our entries, and no version of ours is believed that nobody can know', () => {
+  test('forged entries do not change local ones, and impossible versions are ignored', () => {
     const wires = new Wires(2)
     const [a] = wires.nodes
     a!.set('x', 'truth')
@@ -237,7 +237,7 @@ describe('lies', () => {
     expect([keys(a!), a!.core.counters.refutations]).toEqual([['x h0 truth'], 0])
   })
 
-  test('a later version of ours than we wrote is answered, whether it is claimed or told', () => {
+  test('a version that was never written is refuted, whether it comes in a digest or a delta', () => {
     const wires = new Wires(2)
     const [a] = wires.nodes
     const claim = (version: number): Message => {
@@ -252,7 +252,7 @@ describe('lies', () => {
     expect([hear(lie({ to, last: to })), hear(lie({ to, last: to }))]).toEqual([3, 3])
   })
 
-  test('one payload has one bounded answer, whatever it asks for', () => {
+  test('each payload gets one reply of bounded size', () => {
     const wires = new Wires(3)
     const [a] = wires.nodes
     for (let i = 0; i < 20; i++) a!.set(`k${i}`, 'x'.repeat(VALUE_BYTES_MAX))
@@ -277,7 +277,7 @@ describe('lies', () => {
 })
 
 describe('hints', () => {
-  test('everybody writes, the last wins, and deletions hold', () => {
+  test('all nodes can write, the last writer wins, and deletions persist', () => {
     const wires = new Wires(5)
     const set = (node: WiredNode, value: string) =>
       node.step({ type: 'set-hint', key: 'leader', value: bytes(value), ttlMs: 60_000 })
@@ -295,7 +295,7 @@ describe('hints', () => {
     }
   })
 
-  test('they expire everywhere, and outlive their writer', () => {
+  test('hints expire everywhere, and outlive their writer', () => {
     const wires = new Wires(3)
     wires.nodes[0]!.step({ type: 'set-hint', key: 'x', value: bytes('1'), ttlMs: 30_000 })
     wires.run(1_000)
@@ -309,7 +309,7 @@ describe('hints', () => {
     }
   })
 
-  test('a host that heard of none gets all of them, and gives its own', () => {
+  test('a node that missed all gossip receives all hints and sends its own', () => {
     const wires = new Wires(2)
     const [a, b] = wires.nodes
     wires.passes = () => false
@@ -324,7 +324,7 @@ describe('hints', () => {
     for (const { bytes: payload } of wires.sent) expect(payload.length).toBeLessThanOrEqual(LAN.answerBytesMax + 64)
   })
 
-  test('what a comparison found is not told on: others find it so', () => {
+  test('hints repaired by a checksum comparison are not gossiped on', () => {
     const wires = new Wires(3)
     const [a, b] = wires.nodes
     wires.passes = () => false
@@ -337,7 +337,7 @@ describe('hints', () => {
     expect(hints.filter((message) => message.type === 'hints' && message.news)).toEqual([])
   })
 
-  test('who sends a whole bucket is given what it lacks of it, and only that', () => {
+  test('the reply to a whole bucket holds exactly the hints that it lacks', () => {
     const wires = new Wires(2)
     const [a, b] = wires.nodes
     const set = (key: string) => a!.step({ type: 'set-hint', key, value: bytes('1'), ttlMs: 600_000 })
@@ -353,7 +353,7 @@ describe('hints', () => {
     expect(given.map((message) => message.type === 'hints' && message.hints.map(({ key }) => key))).toEqual([['x']])
   })
 
-  test('while there is news, different sums are expected, for a while', () => {
+  test('checksum mismatches are tolerated for a while during gossip', () => {
     const wires = new Wires(2)
     const [a, b] = wires.nodes
     a!.step({ type: 'set-hint', key: 'x', value: bytes('1'), ttlMs: 600_000 })
@@ -367,7 +367,7 @@ describe('hints', () => {
     expect(wires.sent.flatMap(({ messages }) => messages.map(({ type }) => type))).toEqual(['hint-sums'])
   })
 
-  test('more than one answer holds, all of one bucket', () => {
+  test('a bucket larger than one reply is synchronized', () => {
     const wires = new Wires(2, { answerBytesMax: 20_000 })
     const [a, b] = wires.nodes
     wires.passes = () => false
@@ -383,7 +383,7 @@ describe('hints', () => {
   })
 })
 
-test('what is refused', () => {
+test('invalid writes are refused', () => {
   const wires = new Wires(1)
   const { core } = wires.nodes[0]!
   const value = bytes('v')

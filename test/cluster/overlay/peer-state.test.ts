@@ -25,7 +25,7 @@ function copy(): Replica {
   return new Replica(OWNER, 7)
 }
 
-/** Sends what is lacking, at most so many bytes of it. */
+/** Applies a delta of at most `bytesMax` from the source to the copy. */
 function pull(to: Replica, from: Source, bytesMax = 1e9): ReturnType<Replica['apply']> | null {
   const delta = makeDelta(from, to.position, bytesMax)
   return delta === null ? null : to.apply(delta)
@@ -49,8 +49,8 @@ function delta(part: Partial<Delta>): Delta {
 
 const entry = (key: string, version: number, value = `${version}`): Entry => ({ key, version, value: bytes(value) })
 
-describe('what an owner writes', () => {
-  test('each write has its version, and what changes nothing is none', () => {
+describe('local entries', () => {
+  test('each write takes a version, unless it changes nothing', () => {
     const own = owner()
     own.write('ka', bytes('1'), 0)
     own.write('kb', bytes('2'), 0)
@@ -62,7 +62,7 @@ describe('what an owner writes', () => {
     expect(own.entries.version).toBe(3)
   })
 
-  test('deletions are forgotten after their time, which is a write', () => {
+  test('tombstones are purged after their retention, which takes a version', () => {
     const own = owner()
     own.write('ka', bytes('1'), 0)
     own.write('ka', null, 10)
@@ -75,7 +75,7 @@ describe('what an owner writes', () => {
     expect(own.deadlineMs()).toBe(Number.POSITIVE_INFINITY)
   })
 
-  test('a key that is set again keeps its new value when its deletion is forgotten', () => {
+  test('a key that is set again keeps its value when its old tombstone is purged', () => {
     const own = owner()
     own.write('ka', bytes('1'), 0)
     own.write('ka', null, 0)
@@ -84,7 +84,7 @@ describe('what an owner writes', () => {
     expect(content(own)).toEqual(['ka=2'])
   })
 
-  test('the oldest deletion is given up at the limit', () => {
+  test('the oldest tombstone is purged at the limit', () => {
     const own = owner()
     for (let i = 0; i <= TOMBSTONES_MAX; i++) {
       own.write(`k${i}`, bytes('1'), 0)
@@ -94,7 +94,7 @@ describe('what an owner writes', () => {
     expect(own.entries.forgotten).toBe(2)
   })
 
-  test('bytes are counted, and full is full', () => {
+  test('the size limit is enforced', () => {
     const own = owner()
     const value = new Uint8Array(VALUE_BYTES_MAX)
     let keys = 0
@@ -105,7 +105,7 @@ describe('what an owner writes', () => {
     expect(() => own.write('kx', value, 0)).toThrow('limits')
   })
 
-  test('who claims a later version is overruled, and everybody reads all anew', () => {
+  test('a claimed later version is refuted and forces a resynchronization', () => {
     const own = owner()
     own.write('ka', bytes('1'), 0)
     const fooled = copy()
@@ -119,7 +119,7 @@ describe('what an owner writes', () => {
     expect(content(fooled)).toEqual(['ka=1', 'kb=1'])
   })
 
-  test('a claim that nobody believes is not answered', () => {
+  test('an impossible version claim is ignored', () => {
     const own = owner()
     expect(own.refute(0)).toBe(false)
     expect(own.refute(VERSION_LEAP_MAX + 1)).toBe(false)
@@ -128,8 +128,8 @@ describe('what an owner writes', () => {
   })
 })
 
-describe('what a copy takes', () => {
-  test('only what adjoins what it has, and each thing once', () => {
+describe("the copy of another node's entries", () => {
+  test('accepts only contiguous deltas, each once', () => {
     const replica = copy()
     expect(replica.apply(delta({ from: 3, to: 5, entries: [entry('ka', 4)] }))).toBe('gap')
     expect(replica.apply(delta({ to: 2, last: 5, entries: [entry('ka', 1), entry('kb', 2)] }))).toHaveLength(2)
@@ -139,7 +139,7 @@ describe('what a copy takes', () => {
     expect(content(replica)).toEqual(['ka=1', 'kb=2', 'kc=4'])
   })
 
-  test('no more than an owner may have', () => {
+  test('refuses deltas beyond the per-node limits', () => {
     const value = 'x'.repeat(VALUE_BYTES_MAX)
     const entries = Array.from({ length: 70 }, (_, at) => entry(`k${at}`, at + 1, value))
     const replica = copy()
@@ -147,7 +147,7 @@ describe('what a copy takes', () => {
     expect(replica.entries.size).toBe(0)
   })
 
-  test('who missed a forgotten deletion reads all anew, and shows it in one step', () => {
+  test('resynchronizes after missing a purged tombstone, and switches atomically', () => {
     const own = owner()
     for (const key of ['ka', 'kb', 'kc']) own.write(key, bytes('1'), 0)
     const replica = copy()
@@ -164,7 +164,7 @@ describe('what a copy takes', () => {
     expect(replica.position).toEqual({ mark: markOf(OWNER, 7), version: 6, resetTo: 0 })
   })
 
-  test('while it reads anew it does not listen to who misses the deletion itself', () => {
+  test('ignores a sender that also missed the deletion while resynchronizing', () => {
     const own = owner()
     for (const key of ['ka', 'kb', 'kc']) own.write(key, bytes('1'), 0)
     const [replica, old] = [copy(), copy()]
@@ -178,7 +178,7 @@ describe('what a copy takes', () => {
     expect(replica.apply(delta({ from: 0, to: 4, entries: [...old.entries.values()] }))).toBe('stale')
   })
 
-  test('more is forgotten while it reads anew: where it is past that already, it goes on', () => {
+  test('continues a resynchronization if further tombstones that it has passed are purged', () => {
     const own = owner()
     for (const key of ['ka', 'kb', 'kc']) own.write(key, bytes('1'), 0)
     const replica = copy()
@@ -200,9 +200,8 @@ describe('what a copy takes', () => {
 })
 
 /**
- * An owner that writes, deletes and forgets, and copies that read from it and from each other, in pieces, doubled, late.
- * Whatever a copy shows: of all that the owner last wrote at or before its version, nothing is missing, and nothing that
- * was deleted is there.
+ * An owner writes, deletes and purges, while copies read from it and from each other through truncated, duplicated and
+ * late deltas. Each copy must hold every entry last written at or before its version, and no deleted one.
  */
 test.each(seeds(150))('copies of copies of an owner, seed %i', (seed) => {
   const random = seededRandom(seed)

@@ -15,7 +15,7 @@ export interface SimOverlayOptions extends SimClusterOptions {
   overlay?: Partial<OverlayOptions>
 }
 
-/** The overlay on the underlay on the one simulated world: the code that ships, in both layers. */
+/** Runs the real overlay and underlay state machines in the simulated world. */
 export class SimOverlay {
   readonly cluster: SimCluster
   readonly hosts: OverlayHost[]
@@ -32,12 +32,12 @@ export class SimOverlay {
     return this.hosts.filter((host) => host.up)
   }
 
-  /** Everybody's view of all entries is what their owners wrote, and all hints are equal. */
+  /** True if every node's entries match what their owners wrote, and all hint maps are equal. */
   get settled(): boolean {
     return this.problem === null
   }
 
-  /** The first difference. */
+  /** Describes the first difference between the views, or is null if there is none. */
   get problem(): string | null {
     const [first] = this.up
     const truth = this.up.flatMap((host) => host.truthLines).sort()
@@ -54,7 +54,7 @@ export class SimOverlay {
     return null
   }
 
-  /** Whether all that are up have the hint. */
+  /** True if all running nodes have this value for the hint. */
   allHint(key: string, value: string | null): boolean {
     return this.up.every((host) => host.hint(key) === value)
   }
@@ -68,13 +68,13 @@ export class OverlayHost {
   readonly host: SimHost
   readonly overlay: SimOverlay
   core!: OverlayCore
-  /** What this life wrote. */
+  /** The entries that the current process has written. */
   readonly truth = new Map<string, string>()
-  /** What the events of this life tell. */
+  /** The state rebuilt from the events that the current process has emitted. */
   readonly mirror = new Map<string, string>()
-  /** The first event that did not fit what was told before. */
+  /** The first event that was inconsistent with the earlier ones. */
   misfit: string | null = null
-  /** Its wall clock is off by so much. */
+  /** The error of this node's wall clock. */
   clockErrorMs = 0
   #life = 0
   #wakeAtMs = Number.POSITIVE_INFINITY
@@ -173,7 +173,7 @@ export class OverlayHost {
     return lines(this.mirror)
   }
 
-  /** Whether it has anything of that host. */
+  /** True if this node holds any entry of the other. */
   knows(id: HostId): boolean {
     return [...this.#entries().keys()].some((key) => key.endsWith(` ${id}`))
   }
@@ -202,7 +202,7 @@ export class OverlayHost {
     this.#plan()
   }
 
-  /** An event that does not fit what was told before is a mistake. */
+  /** Applies an event to the mirror, and records it if it is inconsistent with earlier events. */
   #mirror(event: OverlayEvent): void {
     const key = mirrorKey(event)
     const known = this.mirror.has(key)
@@ -242,7 +242,7 @@ export class OverlayHost {
   }
 }
 
-/** The agents of the simulations. */
+/** The agent names that the simulations use. */
 export const AGENTS = ['mqtt', 'dist', 'inbox']
 
 function mirrorKey(event: OverlayEvent): string {
@@ -255,7 +255,7 @@ function lines(map: ReadonlyMap<string, string>): string[] {
   return [...map].map(([key, value]) => `${key}=${value.slice(0, 40)}`).sort()
 }
 
-/** What one has and the other has not, as text; null where they are equal. Both are sorted. */
+/** Describes the difference between two sorted lists, or returns null if they are equal. */
 function difference(what: string, a: readonly string[], b: readonly string[]): string | null {
   if (a.join('\n') === b.join('\n')) return null
   const more = a.filter((line) => !b.includes(line))

@@ -9,15 +9,19 @@ const FULL = process.env.SEEDS !== undefined || process.env.SEED !== undefined
 const report = (text: string) => process.stdout.write(`${text}\n`)
 
 describe('chaos', () => {
-  test.each(seeds(25))('when it is over, all see what the owners wrote, seed %i', { timeout: 120_000 }, (seed) => {
-    const result = runOverlayChaos(seed, FULL ? 32 : 7, FULL ? 60_000 : 20_000)
-    if (FULL) report(`seed ${seed} ${JSON.stringify({ ...result, problems: result.problems.length })}`)
-    expect(result.problems).toEqual([])
-  })
+  test.each(seeds(25))(
+    "all views converge on the owners' writes after the faults end, seed %i",
+    { timeout: 120_000 },
+    (seed) => {
+      const result = runOverlayChaos(seed, FULL ? 32 : 7, FULL ? 60_000 : 20_000)
+      if (FULL) report(`seed ${seed} ${JSON.stringify({ ...result, problems: result.problems.length })}`)
+      expect(result.problems).toEqual([])
+    },
+  )
 })
 
-describe('hosts that come and go', () => {
-  test.each([1, 2, 3])('of a host that was killed nobody sees anything after 8 s, seed %i', (seed) => {
+describe('nodes that join and fail', () => {
+  test.each([1, 2, 3])('the entries of a killed node are gone everywhere after 8 s, seed %i', (seed) => {
     const overlay = quietOverlay({ seed, hosts: 5 })
     const [killed, ...others] = overlay.hosts
     expect(others.every((host) => host.knows(killed!.id))).toBe(true)
@@ -26,7 +30,7 @@ describe('hosts that come and go', () => {
     overlay.cluster.run(60_000, () => expect(others.some((host) => host.knows(killed!.id))).toBe(false), 100)
   })
 
-  test('a host started anew is seen with what its new life says, never mixed', () => {
+  test('the entries from before and after a restart are never mixed', () => {
     const overlay = quietOverlay({ seed: 4, hosts: 5 })
     const [, again, ...others] = overlay.hosts
     again!.crash()
@@ -59,7 +63,7 @@ describe('hosts that come and go', () => {
   })
 
   test.each([6, 7])(
-    'two halves that meet have what each wrote, and the hint that was written last, seed %i',
+    'after a partition heals, both halves have all entries and the last hint written, seed %i',
     (seed) => {
       const overlay = quietOverlay({ seed, hosts: 8, network: { lossPercent: (seed % 2) * 20 } })
       const [left, right] = [overlay.hosts.slice(0, 4), overlay.hosts.slice(4)]
@@ -82,7 +86,7 @@ describe('hosts that come and go', () => {
     },
   )
 
-  test('a host with a wrong clock does not move the others, and harms its own hints only', () => {
+  test("a wrong clock affects only that node's own hints", () => {
     const overlay = quietOverlay({ seed: 8, hosts: 4 })
     const [wrong, ...others] = overlay.hosts
     wrong!.clockErrorMs = 3_600_000
@@ -97,7 +101,7 @@ describe('hosts that come and go', () => {
 })
 
 describe('cost', () => {
-  test('32 hosts: what a quiet host sends, how fast a change is everywhere', { timeout: 60_000 }, () => {
+  test('32 nodes: idle traffic and the time for a change to spread', { timeout: 60_000 }, () => {
     const cost = measureCost(1, 32, 0, FULL ? 20 : 4)
     if (FULL) report(JSON.stringify(cost))
     expect(cost.idleBytes).toBeLessThan(500)
@@ -109,7 +113,7 @@ describe('cost', () => {
   })
 })
 
-/** SCALE=8,32,128 measures: not for every run. */
+/** Set SCALE=8,32,128 to run this measurement. */
 test.runIf(process.env.SCALE !== undefined)('scale', { timeout: 600_000 }, () => {
   for (const hosts of process.env.SCALE!.split(',').map(Number)) {
     for (const lossPercent of [0, 20]) report(JSON.stringify({ lossPercent, ...measureCost(1, hosts, lossPercent) }))

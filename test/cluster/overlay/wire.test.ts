@@ -19,13 +19,13 @@ test.each(MESSAGES)('%s', (_, message, bytes) => {
   expectFrozen({ messages: [message], unknown: 0 }, `01 ${bytes}`, { encode, decode: decodePayload })
 })
 
-test('several messages, one of them of a later version', () => {
+test('a message of an unknown type is skipped', () => {
   const messages = MESSAGES.map(([, message]) => message)
   const encoded = Buffer.concat([encodePayload(messages), unhex('63 00000002 ffff')])
   expect(decodePayload(encoded)).toEqual({ messages, unknown: 1 })
 })
 
-test('what is decoded does not change with the bytes it came from', () => {
+test('decoded values do not alias the input buffer', () => {
   const encoded = encodePayload([MESSAGES[1]![1]])
   const decoded = decodePayload(encoded)
   encoded.fill(0)
@@ -51,9 +51,9 @@ describe('malformed', () => {
   const cases: [string, Uint8Array][] = [
     ['nothing', unhex('')],
     ['another version', unhex('02')],
-    ['a cut head', unhex('01 01 0000')],
+    ['a truncated header', unhex('01 01 0000')],
     ['a length beyond the end', unhex('01 01 00000002 00')],
-    ['a digest whose position is cut', unhex('01 01 00000002 00 05')],
+    ['a digest with a truncated position', unhex('01 01 00000002 00 05')],
     ['a varint without end', unhex('01 01 0000000b 00 ffffffffffffffffffff')],
     ['a mark above 48 bits', encodePayload([digestOf({ mark: 2 ** 48 })])],
     ['a version above the limit', encodePayload([digestOf({ version: VERSION_MAX + 1 })])],
@@ -61,10 +61,10 @@ describe('malformed', () => {
     ['a host with a long name', encodePayload([delta({ host: 'h'.repeat(65) })])],
     ['a delta that ends before it begins', encodePayload([delta({ from: 8, to: 7, entries: [] })])],
     ['a delta that goes beyond its sender', encodePayload([delta({ to: 10 })])],
-    ['a forgotten version that was not written yet', encodePayload([delta({ forgotten: 10 })])],
+    ['a purged version that was not written yet', encodePayload([delta({ forgotten: 10 })])],
     ['an entry beyond the delta', encodePayload([delta({ entries: [{ key: 'kx', value, version: 8 }] })])],
     ['an entry at the version before', encodePayload([delta({ entries: [{ key: 'kx', value, version: 3 }] })])],
-    ['a key of no kind', encodePayload([delta({ entries: [{ key: 'xx', value, version: 4 }] })])],
+    ['a key of an unknown kind', encodePayload([delta({ entries: [{ key: 'xx', value, version: 4 }] })])],
     ['a key without a name', encodePayload([delta({ entries: [{ key: 'k', value, version: 4 }] })])],
     [
       'a key that is too long',
@@ -74,19 +74,19 @@ describe('malformed', () => {
       'a value that is too long',
       encodePayload([delta({ entries: [{ key: 'kx', value: new Uint8Array(16_385), version: 4 }] })]),
     ],
-    ['a key that is no UTF-8', unhex('01 02 0000000c 0131 00 00 01 01 00 02 6bff 02 00')],
-    ['sums that are cut', unhex('01 03 00000004 00000001')],
+    ['a key that is not UTF-8', unhex('01 02 0000000c 0131 00 00 01 01 00 02 6bff 02 00')],
+    ['truncated checksums', unhex('01 03 00000004 00000001')],
     ['a hint that never expires', encodePayload([hintOf({ ttlMs: 0 })])],
     ['a hint that lives too long', encodePayload([hintOf({ ttlMs: HINT_TTL_MS_MAX + 1 })])],
     ['a hint with a long value', encodePayload([hintOf({ value: new Uint8Array(1_025) })])],
-    ['a hint of nobody', encodePayload([hintOf({ by: '' })])],
+    ['a hint without a writer', encodePayload([hintOf({ by: '' })])],
     ['more buckets than there are', unhex('01 04 00000003 00 8102')],
   ]
   test.each(cases)('%s', (_, bytes) => {
     expect(decodePayload(bytes)).toBeNull()
   })
 
-  test('the key that is no UTF-8 is what is wrong with it', () => {
+  test('the same delta decodes once its key is valid UTF-8', () => {
     expect(decodePayload(unhex('01 02 0000000c 0131 00 00 01 01 00 02 6b78 02 00'))?.messages).toHaveLength(1)
   })
 })

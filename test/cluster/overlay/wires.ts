@@ -12,13 +12,16 @@ import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { decodePayload } from '../../../src/cluster/overlay/core/wire.ts'
 import { bytes } from './sim-overlay.ts'
 
-/** A few cores wired to each other, without an underlay: payloads arrive at once, and time goes on by hand. */
+/**
+ * Overlay state machines connected directly, without an underlay. Payloads arrive immediately, and the test advances
+ * time.
+ */
 export class Wires {
   nowMs = 0
   readonly nodes: WiredNode[] = []
   /** What was sent, oldest first. */
   readonly sent: { from: HostId; to: HostId; bytes: Uint8Array; messages: Message[] }[] = []
-  /** False: lost. */
+  /** Returns false to drop a payload. */
   passes: (from: HostId, to: HostId) => boolean = () => true
   readonly options: Partial<OverlayOptions>
   readonly random = seededRandom(1)

@@ -11,7 +11,7 @@ const dead = (index: number, incarnation = 1) =>
 const suspect = (index: number, by: number, incarnation = 1) =>
   ({ type: 'suspect', id: host(index), incarnation, by: host(by) }) as const
 
-/** What was taken, as `dead h2@1`. */
+/** Takes updates from the queue and formats them like `dead h2@1`. */
 function taken(queue: GossipQueue, room = 10_000, limit = 3): string[] {
   const packet = decodePacket(joinPacket(header, queue.take(room, limit)), 100_000)
   if (typeof packet === 'string') throw new Error(packet)
@@ -21,7 +21,7 @@ function taken(queue: GossipQueue, room = 10_000, limit = 3): string[] {
   })
 }
 
-test('each rumour is told as often as the limit says, then it is gone', () => {
+test('each update is transmitted up to the limit and then dropped', () => {
   const queue = new GossipQueue()
   queue.put(dead(2))
   for (let i = 0; i < 3; i++) expect(taken(queue)).toEqual(['dead h2@1'])
@@ -29,7 +29,7 @@ test('each rumour is told as often as the limit says, then it is gone', () => {
   expect([queue.empty, queue.size]).toEqual([true, 0])
 })
 
-test('the least told come first, of those the newest', () => {
+test('the least transmitted updates come first, and among those the newest', () => {
   const queue = new GossipQueue()
   queue.put(dead(2))
   queue.put(dead(3))
@@ -40,7 +40,7 @@ test('the least told come first, of those the newest', () => {
   expect(taken(queue, one - 1)).toEqual([])
 })
 
-test('news replace what was said of the host; suspicions of several stand beside each other', () => {
+test('an update replaces earlier ones about its node, except suspicions from other accusers', () => {
   const queue = new GossipQueue()
   queue.put(suspect(2, 3))
   queue.put(suspect(2, 4))
@@ -53,7 +53,7 @@ test('news replace what was said of the host; suspicions of several stand beside
   expect(taken(queue)).toEqual([])
 })
 
-test('the room is never exceeded, and nobody is left out for ever', () => {
+test('the size limit is never exceeded, and no update starves', () => {
   const random = seededRandom(1)
   const queue = new GossipQueue()
   const told = new Map<string, number>()
@@ -71,7 +71,7 @@ test('the room is never exceeded, and nobody is left out for ever', () => {
   expect([...told.values()]).toEqual(Array.from({ length: 200 }, () => 4))
 })
 
-test('a lower limit, after hosts left, ends what was told often enough', () => {
+test('lowering the limit drops updates that have already reached it', () => {
   const queue = new GossipQueue()
   queue.put(dead(2))
   taken(queue, 10_000, 8)

@@ -14,22 +14,29 @@ export interface ChaosResult {
   hosts: number
   lossPercent: number
   boundMs: number
-  /** The longest that a host which was up and reachable was held for dead, or was unknown, while both ways were open. */
+  /**
+   * The longest time that a running node was dead or unknown to another while they were connected in both directions.
+   */
   lostMs: number
-  /** From the end of the cuts, still with loss, until all agree on who is here; null: not within the bound. */
+  /**
+   * Time from the end of the partitions until all agreed on the live members, still under packet loss. Null if over the
+   * bound.
+   */
   unitedMs: number | null
-  /** From the end of the loss until all views were equal to the last incarnation; null: not within its bound. */
+  /**
+   * Time from the end of the packet loss until all views were equal, including incarnations. Null if over the bound.
+   */
   equalMs: number | null
   problems: string[]
 }
 
-/** How often pairs are looked at. */
-const LOOK_MS = 250
+/** Interval between checks of all pairs of nodes. */
+const CHECK_MS = 250
 
 /**
- * A cluster under everything at once: loss, delay, doubled and overtaken datagrams, partitions of both kinds, crashes,
- * restarts (on the same or another address, with the same or a new id), stalls. Then only cuts that stay, then only
- * loss, then calm.
+ * Runs a cluster under all faults together: lost, delayed, duplicated and reordered datagrams, one-way and two-way
+ * partitions, crashes, stalls, and restarts with the same or a new address and id. Then follow phases with only a
+ * lasting partition, only packet loss, and no faults.
  */
 export function runChaos(options: ChaosOptions): ChaosResult {
   const draw = seededRandom(options.seed * 7_919)
@@ -54,12 +61,12 @@ export function runChaos(options: ChaosOptions): ChaosResult {
   const endMs = cluster.now + options.chaosMs
   while (cluster.now < endMs) {
     trouble.one()
-    cluster.run(500 + draw.below(8_000), () => watch.look(), LOOK_MS)
+    cluster.run(500 + draw.below(8_000), () => watch.look(), CHECK_MS)
   }
   for (const host of cluster.hosts) if (!host.up) host.start()
-  // A network that stays torn: long enough that the bound bites whoever still reaches each other.
+  // Keep a partition for longer than the bound, so that the bound is tested on the nodes that stay connected.
   trouble.tear()
-  cluster.run(boundMs + 5_000, () => watch.look(), LOOK_MS)
+  cluster.run(boundMs + 5_000, () => watch.look(), CHECK_MS)
   cluster.heal()
   const { problems } = watch
   const awaitEqual = (what: string, view: (host: SimHost) => string, maxMs: number) => {
@@ -70,7 +77,7 @@ export function runChaos(options: ChaosOptions): ChaosResult {
         return views.size === 1 && [...views][0]!.split('\n').length === hosts
       },
       maxMs,
-      LOOK_MS,
+      CHECK_MS,
     )
     if (ms === null) problems.push(`${what} differ after ${maxMs} ms`)
     return ms
@@ -83,7 +90,7 @@ export function runChaos(options: ChaosOptions): ChaosResult {
   return { hosts, lossPercent, boundMs, lostMs: watch.lostMs, unitedMs, equalMs, problems }
 }
 
-/** What may go wrong, one at a time. */
+/** Injects one random fault at a time. */
 class Trouble {
   readonly #cluster: SimCluster
   readonly #draw: ReturnType<typeof seededRandom>
@@ -102,7 +109,7 @@ class Trouble {
         this.#cluster.partition(...this.#halves())
         break
       case 1: {
-        // What one half says is lost; what it hears is not.
+        // A one-way partition: one half can receive but not send.
         const [left, right] = this.#halves()
         for (const a of left) for (const b of right) this.#cluster.cut(a, b)
         break
@@ -128,7 +135,7 @@ class Trouble {
     }
   }
 
-  /** Ways that are closed from now on: a half cut off, one way or both, or ways here and there. */
+  /** Creates a lasting partition: one half cut off in one or both directions, or random single links. */
   tear(): void {
     const { hosts } = this.#cluster
     this.#cluster.heal()
@@ -145,7 +152,7 @@ class Trouble {
   #restart(host: SimHost): void {
     if (host.up) host.crash()
     const kind = this.#draw.below(4)
-    // The first host is the seed: with an empty disk it would found another cluster, which has tests of its own.
+    // Never wipe the seed, which would then found another cluster. That case has its own tests.
     if (kind === 1 && host.index > 0) host.wipe()
     if (kind === 2 && host.index > 0) host.move()
     host.start()
@@ -157,13 +164,13 @@ class Trouble {
   }
 }
 
-/** Looks at every pair: who is up and reachable both ways must not be lost for longer than the bound. */
+/** Checks that two running, connected nodes never lose each other for longer than the bound. */
 class Watch {
   readonly problems: string[] = []
   lostMs = 0
   readonly #cluster: SimCluster
   readonly #boundMs: number
-  /** Since when both are up and reach each other, and one does not see the other. */
+  /** For each pair, since when one has not seen the other although they are running and connected. */
   readonly #lostSinceMs: Float64Array
 
   constructor(cluster: SimCluster, boundMs: number) {

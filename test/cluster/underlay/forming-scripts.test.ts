@@ -16,11 +16,13 @@ interface Host {
 }
 
 /**
- * Hosts that say hello to each other: what is sent arrives at once, unless the way is cut.
+ * Interprets the cluster formation scripts. Hellos arrive immediately unless the path is cut. Commands:
  *
- * `host h1 seeds=h1,h2 expect=3` (`seeds=none`: none are configured; `cluster=c1 formed=5 lonely data`: from its disk; `id=h1
- * life=5`), `found h1 h2` (the names of its seeds are found), `at 3000` (ticks everybody), `cut h1 h2`, `heal`, `meet h1 h2` (a packet of h1's
- * cluster reaches h2), `data h1`, `company h1`, `dissolved h1`, `kept h1`, `state`
+ * - `host h1 seeds=h1,h2 expect=3` starts a node. Further options: `seeds=none`, `id=h1 life=5`, and its persisted
+ *   state as in `cluster=c1 formed=5 lonely data`.
+ * - `found h1 h2` resolves a node's seeds, and `at 3000` advances time on all nodes.
+ * - `meet h1 h2` delivers a packet of h1's cluster to h2.
+ * - `cut h1 h2`, `heal`, `data h1`, `company h1`, `dissolved h1`, `kept h1`, `state`
  */
 function interpreter(): (command: string) => string[] {
   const hosts = new Map<string, Host>()
@@ -28,7 +30,7 @@ function interpreter(): (command: string) => string[] {
   let now = 0
   let lines: string[] = []
 
-  /** Lets everything arrive that was said. */
+  /** Delivers all pending hellos. */
   const flush = () => {
     for (let any = true; any; ) {
       any = false

@@ -3,10 +3,10 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from './sim-cluster.ts'
 
-/** Forming: who may, who waits, and what happens when two meet. */
+/** The packet loss and duplication for a seed. */
 const lossy = (seed: number) => ({ lossPercent: (seed % 3) * 15, duplicatePercent: 5 })
 
-/** Starts all hosts within two seconds, in an order by the seed. */
+/** Starts all nodes within two seconds, in a seeded random order. */
 function scatter(options: SimClusterOptions): SimCluster {
   const cluster = new SimCluster(options)
   const draw = seededRandom(options.seed)
@@ -29,7 +29,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     ['three seeds, three expected', { hosts: 3, seeds: () => [0, 1, 2], expect: 3 }, 0],
     ['three seeds of nine, nine expected', { hosts: 9, seeds: () => [0, 1, 2], expect: 9 }, 0],
     ['all are seeds, all are expected', { hosts: 7, seeds: () => [0, 1, 2, 3, 4, 5, 6], expect: 7 }, 0],
-    ['three expected, six come', { hosts: 6, seeds: () => [0, 1, 2], expect: 3 }, 0],
+    ['three expected, six started', { hosts: 6, seeds: () => [0, 1, 2], expect: 3 }, 0],
   ])('%s: one cluster', (_, options, listenMs) => {
     const cluster = scatter({ seed, network, ...options })
     expect(cluster.until(() => cluster.whole, maxMs + listenMs)).not.toBeNull()
@@ -37,7 +37,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     if ('expect' in options && options.expect === options.hosts) expect(founders(cluster)[0]!.id).toBe('h0')
   })
 
-  test('one of those expected is late: all wait, and say how many they see', () => {
+  test('while an expected node is missing, all wait and report how many they see', () => {
     const cluster = new SimCluster({ seed, network, hosts: 3, seeds: () => [0, 1, 2], expect: 3 })
     cluster.hosts[0]!.start()
     cluster.hosts[1]!.start()
@@ -48,7 +48,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     expect(cluster.until(() => cluster.whole, maxMs)).not.toBeNull()
   })
 
-  test('two who see each other are not three who do', () => {
+  test('no cluster forms until all three expected nodes see each other', () => {
     const cluster = new SimCluster({ seed, network, hosts: 3, seeds: () => [0, 1, 2], expect: 3, start: true })
     cluster.partition([cluster.hosts[0]!], [cluster.hosts[2]!])
     cluster.run(20_000)
@@ -57,7 +57,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     expect(cluster.until(() => cluster.whole, maxMs + 5_000)).not.toBeNull()
   })
 
-  test('another host as seed, and nothing expected: waits, and says so every 10 s', () => {
+  test('a node with another seed and no cluster.expect waits, and reports that every 10 s', () => {
     const cluster = new SimCluster({ seed, network, hosts: 2, seeds: () => [0, 1], start: true })
     cluster.run(25_000)
     expect(founders(cluster)).toEqual([])
@@ -67,7 +67,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     )
   })
 
-  test('a seed that comes back with its disk finds its cluster', () => {
+  test('a seed that restarts with its data rejoins its cluster', () => {
     const cluster = scatter({ seed, network, hosts: 4, seeds: () => [0] })
     cluster.until(() => cluster.whole, 30_000)
     const id = cluster.hosts[1]!.underlay.cluster!.id
@@ -94,7 +94,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
     expect(cluster.hosts[0]!.underlay.cluster!.id).toBe(id)
   })
 
-  test('all were off; they come back in any order, and need no seed', () => {
+  test('after a full shutdown, nodes rejoin in any order without a seed', () => {
     const cluster = scatter({ seed, network, hosts: 5, seeds: (i) => (i === 0 ? [] : [0]) })
     cluster.until(() => cluster.whole, 30_000)
     cluster.run(5_000)
@@ -107,7 +107,7 @@ describe.each(seeds(4))('seed %i', (seed) => {
 })
 
 describe('two clusters of one name', () => {
-  /** Hosts 0 to 2 around 0, hosts 3 and 4 around 3, with no way between. */
+  /** Creates two isolated clusters: nodes 0 to 2 seeded by 0, and nodes 3 and 4 seeded by 3. */
   function two(alone: boolean): SimCluster {
     const cluster = new SimCluster({
       seed: 1,
@@ -126,7 +126,7 @@ describe('two clusters of one name', () => {
   }
   const eventsOf = (host: SimHost, type: string) => host.events.filter(({ event }) => event.type === type)
 
-  test('the fresh one dissolves into the grown one', () => {
+  test('a fresh single-node cluster dissolves into a larger one', () => {
     const cluster = two(true)
     meet(cluster)
     expect(cluster.until(() => cluster.whole, 30_000)).not.toBeNull()
@@ -134,7 +134,7 @@ describe('two clusters of one name', () => {
     expect(cluster.hosts[3]!.underlay.cluster!.id).toBe(cluster.hosts[0]!.underlay.cluster!.id)
   })
 
-  test('with data of users both refuse, say so once a minute, and go on', () => {
+  test('with user data, both refuse to merge, report it once a minute, and continue', () => {
     const cluster = two(true)
     cluster.hosts[3]!.step({ type: 'user-data', present: true })
     meet(cluster)
@@ -146,26 +146,26 @@ describe('two clusters of one name', () => {
     expect(cluster.hosts[1]!.underlay.counters.foreignCluster).toBeGreaterThan(0)
   })
 
-  test('data that came while it was asked to dissolve is kept', () => {
+  test('user data that arrives during a dissolve is kept', () => {
     const cluster = two(true)
     cluster.hosts[3]!.answersDissolve = false
     const id = cluster.hosts[3]!.underlay.cluster!.id
     meet(cluster)
     expect(cluster.until(() => eventsOf(cluster.hosts[3]!, 'dissolve').length === 1, 30_000)).not.toBeNull()
     expect(cluster.hosts[3]!.underlay.cluster).toBeNull()
-    // A crash now must find what was.
+    // The old cluster id must still be on disk, in case of a crash.
     expect(cluster.hosts[3]!.disk.cluster!.id).toBe(id)
     cluster.hosts[3]!.step({ type: 'dissolved', done: false })
     cluster.run(30_000)
     expect(cluster.hosts[3]!.underlay.cluster!.id).toBe(id)
     expect(eventsOf(cluster.hosts[3]!, 'dissolve')).toHaveLength(1)
-    // It goes on in it: whoever comes is a member.
+    // The node resumes its own cluster, which others can join.
     cluster.hosts[4]!.start()
     expect(cluster.until(() => cluster.hosts[3]!.sees(cluster.hosts[4]!) === 'alive', 10_000)).not.toBeNull()
     expect(cluster.hosts[4]!.underlay.cluster!.id).toBe(id)
   })
 
-  test('two grown ones refuse', () => {
+  test('two multi-node clusters refuse to merge', () => {
     const cluster = two(false)
     meet(cluster)
     cluster.run(30_000)
@@ -174,7 +174,7 @@ describe('two clusters of one name', () => {
     expect(cluster.hosts.filter((host) => host.underlay.members().length === 1)).toHaveLength(2)
   })
 
-  test('of two fresh ones the later dissolves', () => {
+  test('of two fresh clusters, the younger dissolves', () => {
     const cluster = new SimCluster({ seed: 1, hosts: 2, seeds: () => [] })
     cluster.hosts[1]!.start()
     cluster.run(5_000)
@@ -184,7 +184,7 @@ describe('two clusters of one name', () => {
     expect(eventsOf(cluster.hosts[0]!, 'dissolve')).toHaveLength(1)
   })
 
-  test('another name is another world', () => {
+  test('clusters with different names ignore each other', () => {
     const cluster = new SimCluster({ seed: 1, hosts: 2, clusterName: (i) => `name-${i}`, start: true })
     cluster.run(20_000)
     expect(cluster.hosts[1]!.underlay.cluster).toBeNull()

@@ -11,11 +11,10 @@ const PACKETS = Number(process.env.FUZZ ?? 100_000)
 const STRANGER = '10.9.9.9:1' as Address
 
 /**
- * Bytes of every kind at a running host of a cluster, as datagrams and as TCP frames: packets of all messages, with the
- * real header, bits flipped, cut, stretched, and plain noise. Nothing is thrown, everything stays bounded, what is
- * malformed is not answered, and nobody is talked into silence.
+ * Feeds a running node datagrams and TCP frames: valid packets with flipped, truncated or added bytes, and random
+ * noise. Nothing may throw, state must stay bounded, malformed packets get no reply, and the node must not be silenced.
  */
-test(`${PACKETS} packets from anybody`, { timeout: 600_000 }, () => {
+test(`${PACKETS} fuzzed packets`, { timeout: 600_000 }, () => {
   const random = seededRandom(7)
   const cluster = new SimCluster({ seed: 7, hosts: 3, start: true, swim: { hostsMax: 64 } })
   expect(cluster.until(() => cluster.whole, 10_000)).not.toBeNull()
@@ -60,7 +59,7 @@ function mutate(bytes: Uint8Array, headerBytes: number, random: ReturnType<typeo
   if (kind === 0) return Uint8Array.from({ length: random.below(1_500) }, () => random.below(256))
   if (kind === 1) return bytes.slice(0, random.below(bytes.length))
   if (kind === 2) return joinPacket(bytes, [Uint8Array.from({ length: random.below(1_400) }, () => random.below(256))])
-  // Mostly behind the header, so that the packet is one of ours.
+  // Usually leave the header intact, so that the packet is accepted as from our cluster.
   const from = kind === 3 ? 0 : headerBytes
   for (let flips = random.below(4); flips > 0; flips--) {
     bytes[from + random.below(bytes.length - from)] = random.below(256)

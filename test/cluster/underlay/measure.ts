@@ -1,7 +1,7 @@
 import type { SwimOptions } from '../../../src/cluster/underlay/core/index.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from './sim-cluster.ts'
 
-/** A cluster that has come together and to rest. */
+/** Returns a cluster that has formed and become idle. */
 export function quietCluster(options: SimClusterOptions): SimCluster {
   const cluster = new SimCluster({ ...options, start: true })
   if (cluster.until(() => cluster.whole, 60_000) === null) throw new Error('The cluster did not come together')
@@ -9,7 +9,7 @@ export function quietCluster(options: SimClusterOptions): SimCluster {
   return cluster
 }
 
-/** Until a killed host is known dead everywhere, in ms; null: not within two minutes. */
+/** Returns the time until all nodes see a killed node as dead, or null after two minutes. */
 export function detectMs(
   seed: number,
   hosts: number,
@@ -23,7 +23,7 @@ export function detectMs(
   return cluster.until(() => others.every((host) => host.sees(killed) === 'dead'), 120_000, 20)
 }
 
-/** Events of this type that hosts saw since then. */
+/** Counts the events of a type on these nodes since a given time. */
 export function eventsSince(hosts: readonly SimHost[], type: string, sinceMs: number): number {
   let count = 0
   for (const host of hosts)
@@ -31,7 +31,7 @@ export function eventsSince(hosts: readonly SimHost[], type: string, sinceMs: nu
   return count
 }
 
-/** The value that `share` of them do not exceed. */
+/** Returns the quantile `share` of the values. */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = [...values].sort((a, b) => a - b)
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))]!
@@ -39,19 +39,19 @@ export function quantile(values: readonly number[], share: number): number {
 
 export interface Scale {
   hosts: number
-  /** Gossip and probes, per host. */
+  /** Gossip and probe traffic per node. */
   idleBytesPerSecond: number
   idlePacketsPerSecond: number
-  /** TCP, averaged over the exchanges' interval. */
+  /** TCP traffic, averaged over the push/pull interval. */
   exchangeBytesPerSecond: number
-  /** Until all know of one change of metadata. */
+  /** Time for a metadata change to reach all nodes. */
   changeMs: number[]
-  /** Bytes that one change costs each host, sent. */
+  /** Bytes that each node sends for one change. */
   changeBytes: number
   killedMs: number | null
 }
 
-/** What a large cluster costs, and how fast news are. Ids as long as UUIDs, records without metadata. */
+/** Measures the traffic and dissemination time of a large cluster, with UUID-sized ids and no metadata. */
 export function measureScale(seed: number, hosts: number): Scale {
   const cluster = quietCluster({ seed, hosts, idLetters: 36 })
   cluster.run(10_000)

@@ -17,17 +17,17 @@ export interface SimClusterOptions {
   hosts: number
   network?: Partial<NetworkOptions>
   swim?: Partial<SwimOptions>
-  /** As configured on host `index`; default: the first host stands alone and is the seed of the others. */
+  /** The seeds of node `index`. By default, the first node has none and is the seed of all others. */
   seeds?: (index: number) => readonly number[]
   expect?: number
-  /** All at once, at the beginning. */
+  /** Whether to start all nodes immediately. */
   start?: boolean
   clusterName?: (index: number) => string
-  /** Length of ids, so that packets are as large as real ones; default: as short as it goes. */
+  /** Length of node ids, to get realistic packet sizes. Default: as short as possible. */
   idLetters?: number
 }
 
-/** Hosts on the one simulated world: the code that ships, real bytes, datagrams and a model of TCP. */
+/** Runs the real underlay state machines in the simulated world, with encoded datagrams and a model of TCP. */
 export class SimCluster {
   readonly world: World
   readonly hosts: SimHost[] = []
@@ -59,12 +59,12 @@ export class SimCluster {
     })
     while (!over) this.world.step()
     stop()
-    // What was planned for later checks nothing any more.
+    // Disable the callback, because its timer may still be scheduled.
     every = () => {}
     everyMs = 1e12
   }
 
-  /** Runs until it holds, at most `maxMs`; gives how long that took, or null. */
+  /** Runs until the condition holds and returns the elapsed time, or null after `maxMs`. */
   until(condition: () => boolean, maxMs: number, everyMs = 50): number | null {
     const start = this.now
     while (!condition()) {
@@ -74,14 +74,14 @@ export class SimCluster {
     return this.now - start
   }
 
-  /** All hosts that are up see each other, and nobody else, in one cluster. */
+  /** True if all running nodes are in one cluster and see exactly each other. */
   get whole(): boolean {
     const up = this.hosts.filter((host) => host.up)
     const ids = new Set(up.map((host) => host.underlay.cluster?.id ?? `none of ${host.id}`))
     return ids.size === 1 && up.every((host) => host.seesAll)
   }
 
-  /** Cuts the way from one host to another. */
+  /** Cuts one direction between two nodes. */
   cut(from: SimHost, to: SimHost): void {
     this.#cuts.add(`${from.index}>${to.index}`)
     this.applyCuts()
@@ -120,7 +120,7 @@ export class SimCluster {
   }
 }
 
-/** Datagrams that a socket holds for a process that stands still. */
+/** Number of datagrams that a socket buffers while its process is stalled. */
 const SOCKET_QUEUE_MAX = 256
 
 export class SimHost {
@@ -135,11 +135,11 @@ export class SimHost {
   metadata = new Map<string, string>()
   underlay!: Underlay
   events: { atMs: number; event: UnderlayEvent }[] = []
-  /** The layer above, which hears each event as well. */
+  /** Called for each event, as the layer above would be. */
   heard: (event: UnderlayEvent) => void = () => {}
-  /** Since when it runs, for the checks. */
+  /** When the current process started. */
   upSinceMs = 0
-  /** False: it is there to be asked, and the test answers. */
+  /** If false, the test must reply to `dissolve` events itself. */
   answersDissolve = true
   #life = 0
   #wakeAtMs = Number.POSITIVE_INFINITY
@@ -192,7 +192,7 @@ export class SimHost {
     this.#perform()
   }
 
-  /** The process dies; its machine answers connections with a reset. */
+  /** Kills the process. Its machine then resets incoming connections. */
   crash(): void {
     this.up = false
     this.#life++
@@ -201,13 +201,13 @@ export class SimHost {
     this.cluster.world.network.detach(this.address)
   }
 
-  /** Its disk is empty: another id at the next start. */
+  /** Empties the node's disk, so that it starts with a new id. */
   wipe(): void {
     this.disk = { incarnation: 0, cluster: null, peers: [] }
     this.id = `${this.id}x` as HostId
   }
 
-  /** Another address from the next start on. */
+  /** Changes the node's address from its next start. */
   move(): void {
     this.#moves++
     this.address = addressOf(this.index + 1_024 * this.#moves)
@@ -215,7 +215,7 @@ export class SimHost {
   }
   #moves = 0
 
-  /** The event loop stands still: the socket holds what comes, timers are late. */
+  /** Stalls the event loop. Packets are buffered, and timers fire late. */
   stall(ms: number): void {
     this.#stalledUntilMs = Math.max(this.#stalledUntilMs, this.cluster.now + ms)
     const life = this.#life
@@ -238,8 +238,8 @@ export class SimHost {
   }
 
   /**
-   * What it knows, as text that is equal for equal views: who is `here` (alive or suspect) and where, or `all` of those,
-   * with states and incarnations. Both show whether everybody is here.
+   * Returns the node's view as text that can be compared. `here` lists the alive or suspect members with their
+   * addresses, and `all` adds their states and incarnations.
    */
   view(what: 'here' | 'all'): string {
     const mine = { ...this.underlay.self, state: 'alive', stateIncarnation: this.underlay.self.incarnation }
@@ -253,7 +253,7 @@ export class SimHost {
       .join('\n')
   }
 
-  /** Whether it sees all hosts that are up, and nobody else. */
+  /** True if the node sees exactly the running nodes. */
   get seesAll(): boolean {
     const others = this.cluster.hosts.filter((host) => host.up && host !== this)
     const here = this.underlay.members().filter((host) => host.state === 'alive' || host.state === 'suspect')
@@ -271,7 +271,7 @@ export class SimHost {
     else if (this.#queue.length < SOCKET_QUEUE_MAX) this.#queue.push(input)
   }
 
-  /** As Node does: timers first, then what the sockets hold. */
+  /** Resumes after a stall in Node's order: timers first, then buffered packets. */
   #wake(): void {
     this.step({ type: 'tick' })
     const queue = this.#queue
@@ -324,7 +324,9 @@ export class SimHost {
     })
   }
 
-  /** Connects, sends, waits. Loss delays TCP, by a second for the handshake and from 200 ms on for the rest. */
+  /**
+   * Models a TCP exchange. Packet loss delays it: by a second during the handshake, and by 200 ms or more afterwards.
+   */
   #exchange(exchange: Exchange): void {
     const { world } = this.cluster
     const life = this.#life

@@ -11,9 +11,9 @@ const report = (text: string) => process.stdout.write(`${text}\n`)
 
 describe('chaos', () => {
   test.each(seeds(count))(
-    'nobody reachable is lost for longer than the bound, and views become equal, seed %i',
+    'no reachable node is lost for longer than the bound, and views converge, seed %i',
     (seed) => {
-      // One in ten is large also in the short run.
+      // Even in the short run, every tenth seed uses a larger cluster.
       const hostsMax = FULL ? 64 : seed % 10 === 0 ? 24 : 9
       const result = runChaos({ seed, hostsMax, chaosMs: FULL ? 60_000 : 30_000 })
       if (FULL) report(`seed ${seed} ${JSON.stringify(result)}`)
@@ -23,7 +23,7 @@ describe('chaos', () => {
 })
 
 describe('detection', () => {
-  test('a host killed among 5 is known dead everywhere within 5 s at the median, 8 s at most', () => {
+  test('all of 5 nodes detect a killed one within 5 s at the median and 8 s at most', () => {
     const times = seeds(Math.min(count, 100)).map((seed) => detectMs(seed, 5, 0) ?? Number.POSITIVE_INFINITY)
     if (FULL) report(`killed among 5: median ${quantile(times, 0.5)}, p99 ${quantile(times, 0.99)}`)
     expect(quantile(times, 0.5)).toBeLessThanOrEqual(5_000)
@@ -37,24 +37,21 @@ describe('detection', () => {
     expect(eventsSince(cluster.hosts, 'dead', start)).toBe(0)
   })
 
-  test.each(seeds(20))(
-    'an event loop that stands still for 3 s blames nobody, and is not declared dead, seed %i',
-    (seed) => {
-      const cluster = quietCluster({ seed, hosts: 5 })
-      const start = cluster.now
-      const [stalled, ...others] = cluster.hosts
-      for (let i = 0; i < 5; i++) {
-        stalled!.stall(3_000)
-        cluster.run(8_000 + cluster.world.random.float() * 1_000)
-      }
-      expect(eventsSince([stalled!], 'suspect', start)).toBe(0)
-      expect(eventsSince(others, 'dead', start)).toBe(0)
-      expect(eventsSince([stalled!], 'stalled', start)).toBeGreaterThan(0)
-      expect(cluster.whole).toBe(true)
-    },
-  )
+  test.each(seeds(20))('a node that stalls for 3 s accuses no other and is not declared dead, seed %i', (seed) => {
+    const cluster = quietCluster({ seed, hosts: 5 })
+    const start = cluster.now
+    const [stalled, ...others] = cluster.hosts
+    for (let i = 0; i < 5; i++) {
+      stalled!.stall(3_000)
+      cluster.run(8_000 + cluster.world.random.float() * 1_000)
+    }
+    expect(eventsSince([stalled!], 'suspect', start)).toBe(0)
+    expect(eventsSince(others, 'dead', start)).toBe(0)
+    expect(eventsSince([stalled!], 'stalled', start)).toBeGreaterThan(0)
+    expect(cluster.whole).toBe(true)
+  })
 
-  test('a host whose event loop is always 300 ms late blames nobody', () => {
+  test('a node with a constant 300 ms of event loop lag accuses no other', () => {
     const cluster = quietCluster({ seed: 1, hosts: 5 })
     const start = cluster.now
     const [slow] = cluster.hosts
@@ -63,7 +60,7 @@ describe('detection', () => {
     expect(eventsSince([slow!], 'suspect', start)).toBe(0)
   })
 
-  test('a paused host is dead, and back when it goes on', () => {
+  test('a paused node is declared dead, and rejoins when it resumes', () => {
     const cluster = quietCluster({ seed: 1, hosts: 5 })
     const [paused, ...others] = cluster.hosts
     paused!.stall(20_000)
@@ -75,19 +72,19 @@ describe('detection', () => {
 })
 
 describe('partitions', () => {
-  test.each(seeds(10))('two halves, cut for a minute, see each other within 15 s, seed %i', (seed) => {
+  test.each(seeds(10))('two halves reconnect within 15 s after a one-minute partition, seed %i', (seed) => {
     const cluster = quietCluster({ seed, hosts: 9, network: { lossPercent: (seed % 2) * 20 } })
     const [left, right] = [cluster.hosts.slice(0, 4), cluster.hosts.slice(4)]
     cluster.partition(left, right)
     cluster.run(60_000)
-    // Who is slow because its own side is lossy, too, takes longer with the last of them.
+    // A node whose own side also loses packets has a worse health score, and takes longer to declare the others dead.
     const apart = () => left.every((host) => right.every((other) => host.sees(other) === 'dead'))
     expect(cluster.until(apart, 30_000)).not.toBeNull()
     cluster.heal()
     expect(cluster.until(() => cluster.whole, 15_000)).not.toBeNull()
   })
 
-  test('halves that meet do not suspect their own', () => {
+  test('when a partition heals, neither half suspects its own members', () => {
     const cluster = quietCluster({ seed: 3, hosts: 8 })
     cluster.partition(cluster.hosts.slice(0, 4), cluster.hosts.slice(4))
     cluster.run(60_000)
@@ -98,7 +95,7 @@ describe('partitions', () => {
     expect(eventsSince(cluster.hosts, 'dead', start)).toBe(0)
   })
 
-  test('two that do not reach each other live on through the third', () => {
+  test('two nodes that cannot reach each other stay alive through a third', () => {
     const cluster = quietCluster({ seed: 4, hosts: 3 })
     const start = cluster.now
     cluster.partition([cluster.hosts[0]!], [cluster.hosts[1]!])
@@ -107,7 +104,7 @@ describe('partitions', () => {
     expect(cluster.whole).toBe(true)
   })
 
-  test('who was off for longer than the dead are kept is not asked any more, but its seed brings it back', () => {
+  test('a node that was down past the retention is no longer probed, but rejoins through its seed', () => {
     const cluster = quietCluster({ seed: 5, hosts: 3, swim: { deadKeepMs: 600_000 } })
     const [, , away] = cluster.hosts
     away!.crash()
@@ -122,7 +119,7 @@ describe('partitions', () => {
 })
 
 describe('ids and addresses', () => {
-  test('restarted on its address with its id: nobody need notice but by the life', () => {
+  test('a restart with the same address and id changes only the life', () => {
     const cluster = quietCluster({ seed: 1, hosts: 4 })
     const start = cluster.now
     cluster.hosts[2]!.crash()
@@ -133,7 +130,7 @@ describe('ids and addresses', () => {
     expect(eventsSince(cluster.hosts, 'dead', start)).toBe(0)
   })
 
-  test('on its address with a new id: the old one is dead, the new one alive', () => {
+  test('a restart with a new id leaves the old id dead and the new one alive', () => {
     const cluster = quietCluster({ seed: 2, hosts: 4 })
     const host = cluster.hosts[2]!
     const { id } = host
@@ -144,7 +141,7 @@ describe('ids and addresses', () => {
     expect(cluster.hosts[0]!.underlay.stateOf(id)).toBe('dead')
   })
 
-  test('on another address with its id: the cluster follows', () => {
+  test('the cluster follows a node that restarts on another address', () => {
     const cluster = quietCluster({ seed: 3, hosts: 4 })
     const host = cluster.hosts[2]!
     host.crash()
@@ -157,7 +154,7 @@ describe('ids and addresses', () => {
     ).toBe(true)
   })
 
-  test('its disk lost the incarnation: it goes above what the others know', () => {
+  test('a node that lost its incarnation raises it above the one that peers know', () => {
     const cluster = quietCluster({ seed: 4, hosts: 4 })
     const host = cluster.hosts[2]!
     for (let i = 0; i < 5; i++) host.step({ type: 'update', metadata: new Map([['i', `${i}`]]) })
@@ -175,7 +172,7 @@ describe('ids and addresses', () => {
     ).not.toBeNull()
   })
 
-  test('two hosts with one id: the later is refused and told, the first is told and stays', () => {
+  test('of two nodes with one id, the later is refused, the first stays, and both report it', () => {
     const cluster = new SimCluster({ seed: 5, hosts: 5 })
     const [, , first, later] = cluster.hosts
     for (const host of cluster.hosts) if (host !== later) host.start()
@@ -195,7 +192,7 @@ describe('ids and addresses', () => {
     expect(cluster.hosts[0]!.underlay.member(first!.id)).toMatchObject({ address: first!.address, state: 'alive' })
   })
 
-  test('leaving is known at once, and for ever', () => {
+  test('leaving is announced immediately and is permanent', () => {
     const cluster = quietCluster({ seed: 6, hosts: 5 })
     const [leaver, ...others] = cluster.hosts
     leaver!.step({ type: 'leave', forever: true })
@@ -208,7 +205,7 @@ describe('ids and addresses', () => {
   })
 })
 
-/** SCALE=256 measures: not for every run. */
+/** Set SCALE=256 to run this measurement. */
 test.runIf(process.env.SCALE !== undefined)('scale', { timeout: 600_000 }, () => {
   for (const hosts of process.env.SCALE!.split(',').map(Number)) report(JSON.stringify(measureScale(1, hosts)))
 })

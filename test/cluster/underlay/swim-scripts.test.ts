@@ -22,12 +22,15 @@ describe('swim', () => goldenScripts(join(import.meta.dirname, 'swim-scripts'), 
 const CLUSTER = 'c1' as ClusterId
 
 /**
- * Speaks to one host, h1, of a formed cluster. Time stands still but for `at`, which ticks at every deadline on the way.
+ * Interprets the SWIM scripts, which drive one node, h1, of a formed cluster. Only `at` advances time, and it ticks at
+ * every deadline on the way.
  *
- * `start h2 h3` (knows those), `at 1500`, `hear h2: ping #100 h1`, `request h2: push-pull`, `exchanged 1: ack #1 h2`,
- * `exchanged 1 failed`, `asleep until 5000`, `lag 2000`, `doubt h2`, `update zone=b`, `update at h9`, `send h2 100`,
- * `leave`, `leave forever`, `seeds h5 h6`, `members`, `health`. After `answering h2 h4` these answer every ping, and every
- * request to ping somebody who does not, with a nack: neither is shown.
+ * Commands: `start h2 h3` (the known members), `at 1500`, `hear h2: ping #100 h1`, `request h2: push-pull`, `exchanged
+ * 1: ack #1 h2`, `exchanged 1 failed`, `asleep until 5000`, `lag 2000`, `doubt h2`, `update zone=b`, `update at h9`,
+ * `send h2 100`, `leave`, `leave forever`, `seeds h5 h6`, `members`, `health`.
+ *
+ * After `answering h2 h4`, those nodes ack every ping, and nack every ping-req for a node that does not answer. These
+ * replies are not printed.
  */
 function interpreter(): (command: string) => string[] {
   const text = new Text()
@@ -105,7 +108,7 @@ function interpreter(): (command: string) => string[] {
       const states = others.map((other) => `state alive ${other}@1`).join(', ')
       underlay.step({ type: 'request', request: 1, bytes: packet(others[0]!, undefined, `push-pull, ${states}`) }, now)
       underlay.ready()
-      // Nothing is on the way: the gossip of the beginning is told.
+      // Drain the initial gossip, so that the script starts with an empty queue.
       while (underlay.gossipQueued > 0) {
         now = underlay.deadlineMs()
         underlay.step({ type: 'tick' }, now)

@@ -4,11 +4,11 @@ import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 import { addressOf } from './sim-cluster.ts'
 
 /**
- * Messages as the scripts write them. Host `h3` listens at place 3 unless its record says `at h9`; its life is 3000
- * unless said so; a sequence number is `#1`, `#2`, ... in the order in which the machine used them.
+ * Parses and prints messages in the scripts' notation. By default, node `h3` has address 3 and life 3000; `at h9` and
+ * `life 7` override them. Sequence numbers are shown as `#1`, `#2`, ... in order of first use.
  *
- * `ping #1 h2`, `ping-req #1 h2`, `ack #1 h2`, `nack #1`, `alive h2@3 at h9 life 7 zone=b`, `suspect h2@3 by h1`,
- * `left h2@3`, `push-pull`, `state dead h2@3 alive@2 age 5`, `payload 100`
+ * `ping #1 h2`, `ping-req #1 h2`, `ack #1 h2`, `nack #1`, `alive h2@3 at h9 life 7 zone=b`, `suspect h2@3 by h1`, `left
+ * h2@3`, `push-pull`, `state dead h2@3 alive@2 age 5`, `payload 100`
  */
 export class Text {
   readonly #seqs: number[] = []
@@ -77,7 +77,10 @@ export class Text {
     }
   }
 
-  /** `#0` is nobody's; others are numbered as they appear, whoever chose them. */
+  /**
+   * Returns the label of a sequence number. `#0` marks a ping whose ack is not awaited, and others are numbered as they
+   * appear.
+   */
   name(seq: number): string {
     if (seq === 0) return '#0'
     if (seq >= 1_000 && seq < 2_000) return `#${seq - 1_000 + 100}`
@@ -86,7 +89,7 @@ export class Text {
     return `#${at + 1}`
   }
 
-  /** `#100` and above are the script's own. */
+  /** Parses a label. `#100` and above are sequence numbers that the script chose. */
   #seq(word = ''): number {
     const number = Number(word.slice(1))
     if (number === 0) return 0
@@ -103,7 +106,7 @@ export function showRecord(record: HostRecord): string {
   return parts.join(' ')
 }
 
-/** The host that listens there by default. */
+/** Returns the name of the node whose default address this is. */
 export function place(address: Address): string {
   const [, , high, low] = address.split(':')[0]!.split('.').map(Number)
   return `h${high! * 256 + low!}`

@@ -20,7 +20,7 @@ describe('formulas', () => {
     [3, 3_000, 18_000, 1],
     [10, 3_000, 18_000, 1],
     [100, 6_000, 36_000, 1],
-  ])('%i hosts: a suspect has %i to %i ms, by %i confirmations', (hosts, minMs, maxMs, confirmations) => {
+  ])('%i nodes: the suspicion timeout is %i to %i ms, with %i confirmations', (hosts, minMs, maxMs, confirmations) => {
     expect(suspicionRange(hosts, LAN)).toEqual({ minMs, maxMs, confirmations })
   })
 
@@ -40,7 +40,7 @@ describe('formulas', () => {
     [99, 8],
     [100, 12],
     [256, 12],
-  ])('%i hosts: a rumour is told %i times', (hosts, limit) => {
+  ])('%i nodes: an update is transmitted %i times', (hosts, limit) => {
     expect(retransmitLimit(hosts, LAN.retransmitMultiplier)).toBe(limit)
   })
 
@@ -51,7 +51,7 @@ describe('formulas', () => {
     [64, 60_000],
     [65, 90_000],
     [256, 120_000],
-  ])('%i hosts: a full exchange every %i ms', (hosts, ms) => {
+  ])('%i nodes: a push/pull every %i ms', (hosts, ms) => {
     expect(pushPullIntervalMs(hosts, LAN)).toBe(ms)
   })
 
@@ -77,10 +77,13 @@ describe('formulas', () => {
     [5, 0, 1_400, 41_400],
     [64, 0, 1_800, 71_800],
     [64, 30, 2_600, 172_600],
-  ])('%i hosts, %i percent lost: news spread in %i ms, hosts meet again in %i ms', (hosts, loss, spread, bound) => {
-    expect(spreadMs(hosts, loss, LAN)).toBe(spread)
-    expect(reunionBoundMs(hosts, loss, LAN)).toBe(bound)
-  })
+  ])(
+    '%i nodes, %i percent loss: updates spread in %i ms, and nodes reconnect in %i ms',
+    (hosts, loss, spread, bound) => {
+      expect(spreadMs(hosts, loss, LAN)).toBe(spread)
+      expect(reunionBoundMs(hosts, loss, LAN)).toBe(bound)
+    },
+  )
 
   test('options that contradict each other are refused', () => {
     expect(() => checkSwimOptions(LAN)).not.toThrow()
@@ -91,10 +94,10 @@ describe('formulas', () => {
   })
 })
 
-describe('what overrides what', () => {
+describe('state precedence', () => {
   const order = ['alive', 'suspect', 'dead', 'left'] as const
 
-  test('the higher incarnation, and at one incarnation the worse state', () => {
+  test('the higher incarnation wins, and at equal incarnation the worse state', () => {
     for (const [i, a] of order.entries()) {
       for (const [j, b] of order.entries()) {
         expect(overrides({ incarnation: 1, state: a }, { incarnation: 1, state: b })).toBe(i > j)
@@ -123,7 +126,7 @@ describe('names', () => {
     expect(isAddress(text)).toBe(valid)
   })
 
-  test('a later life has a greater number, exact in a double', () => {
+  test('a later start has a higher life number, which is a safe integer', () => {
     const now = 1_790_000_000_000
     expect(lifeOf(now + 1, 0)).toBeGreaterThan(lifeOf(now, 4_095))
     expect(lifeOf(now, 1) - lifeOf(now, 0)).toBe(1)

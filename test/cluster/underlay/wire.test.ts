@@ -44,7 +44,7 @@ describe('bytes', () => {
     expect(decoded(later)).toMatchObject({ unknown: 1, messages: [{ type: 'nack', seq: 9 }, { type: 'push-pull' }] })
   })
 
-  test('what is decoded does not change with the buffer that it came in', () => {
+  test('decoded values do not alias the input buffer', () => {
     const bytes = joinPacket(encodeHeader(HEADER), [encodeMessage({ type: 'payload', bytes: hex('0102') })])
     const packet = decoded(bytes)
     bytes.fill(0xff)
@@ -68,7 +68,7 @@ describe('bytes', () => {
   })
 })
 
-describe('what is no packet', () => {
+describe('invalid packets', () => {
   const whole = (...lines: string[]) => hex(...HEADER_HEX, ...lines)
   test.each([
     ['nothing', hex(), 'malformed'],
@@ -84,7 +84,7 @@ describe('what is no packet', () => {
     ['a message without a length', whole('01 00'), 'malformed'],
     ['a body shorter than its fields', whole('04 0003 000000'), 'malformed'],
     ['a body that reads into the next message', whole('01 0005 00000007 02', '04 0004 00000009'), 'malformed'],
-    ['an ack of nobody', whole('03 0005 00000007 00'), 'malformed'],
+    ['an ack without a node id', whole('03 0005 00000007 00'), 'malformed'],
     ['a ping of a name, not of an address', whole('02 0009 00000008 02 6832 01 61'), 'malformed'],
     ['an incarnation above 2^47', whole('08 0009 02 6832 800000000001'), 'malformed'],
     [
@@ -95,7 +95,7 @@ describe('what is no packet', () => {
       'malformed',
     ],
     [
-      'a state that there is not',
+      'an unknown state',
       whole(
         '0a 002c 04 000000000004 00000000 02 6832 000000000003 0010000000000001 0d 31302e302e302e323a37393436 0000',
       ),
@@ -107,7 +107,7 @@ describe('what is no packet', () => {
       'malformed',
     ],
     [
-      'metadata with a lonely key',
+      'metadata with a key but no value',
       whole('05 0024 02 6832 000000000003 0010000000000001 0d 31302e302e302e323a37393436 0003 0001 61'),
       'malformed',
     ],

@@ -5,10 +5,10 @@ import { CONTRACTS } from '../../../src/rpc/grpc/descriptors.ts'
 import { SERVICES } from '../../../src/rpc/node.ts'
 import { TYPE } from '../../../src/rpc/peers/message.ts'
 
-/** What people and tools read of links is kept in step with what travels. */
+/** These tests keep link.proto, which people and tools read, consistent with the code. */
 const text = readFileSync('proto/flockmq/link.proto', 'utf8')
 
-/** Values of an enum with the comment above each, in one line. */
+/** Returns the values of an enum, each with the comment above it joined into one line. */
 function valuesOf(name: string): { name: string; number: number; comment: string }[] {
   const body = new RegExp(`^enum ${name} \\{\n([^}]*)\\}`, 'm').exec(text)![1]!
   return [...body.matchAll(/((?: +\/\/.*\n)*) +(\w+) = (\d+);/g)].map(([, comment, value, number]) => {
@@ -21,14 +21,14 @@ const wireName = (prefix: string, name: string) => `${prefix}_${name.replaceAll(
 test.each([
   ['Channel', 'CHANNEL', CHANNEL],
   ['Type', 'TYPE', TYPE],
-] as const)('the numbers of %s are those of the program', (name, prefix, numbers) => {
+] as const)('the numbers of %s match the code', (name, prefix, numbers) => {
   const expected = Object.entries(numbers).map(([key, number]) => [wireName(prefix, key), number])
   const told = valuesOf(name).map((value) => [value.name, value.number])
   expect(told[0]).toEqual([`${prefix}_UNSPECIFIED`, 0])
   expect(told.slice(1)).toEqual(expected.sort(([, a], [, b]) => Number(a) - Number(b)))
 })
 
-test('each channel is told as it is declared: service, type, kind of link, and the file of its payload', () => {
+test("each channel's comment matches its declaration: call style, link kind and codec file", () => {
   const sources = readdirSync('src', { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts'))
     .map((file) => `src/${file}`)
@@ -48,7 +48,7 @@ test('each channel is told as it is declared: service, type, kind of link, and t
   expect(told.filter(({ name }) => declared.has(name))).toHaveLength(declared.size)
 })
 
-test('tools see them by reflection', () => {
+test('gRPC reflection serves the enums', () => {
   expect(CONTRACTS.flatMap(({ services }) => services)).toEqual(SERVICES)
   const link = CONTRACTS.find(({ services }) => services.includes('flockmq.link.v1.Link'))!
   expect(link.symbols).toEqual(expect.arrayContaining(['flockmq.link.v1.Channel', 'flockmq.link.v1.Type']))

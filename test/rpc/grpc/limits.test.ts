@@ -63,7 +63,7 @@ function framed(message: Buffer, compressed = 0, length = message.length): Buffe
   return Buffer.concat([prefix, message])
 }
 
-test('HTTP/2 holds no link back, and has a limit for streams', async () => {
+test('the HTTP/2 window does not limit a link, and streams are limited', async () => {
   const { server } = await listen()
   const session = http2(server)
   const [settings] = await once(session, 'remoteSettings')
@@ -74,7 +74,7 @@ test('HTTP/2 holds no link back, and has a limit for streams', async () => {
 test.each([
   ['too large', 'identity', framed(Buffer.alloc(0), 0, 128 * 1024 + 1), '8'],
   ['too large when inflated', 'gzip', framed(gzipSync(Buffer.alloc(1024 * 1024)), 1), '8'],
-  ['compressed in a way nobody knows', 'rot13', framed(Buffer.from('x'), 1), '12'],
+  ['compressed with an unknown encoding', 'rot13', framed(Buffer.from('x'), 1), '12'],
 ])('a packet that is %s ends its call', async (_name, encoding, bytes, status) => {
   const { server, packets, ends } = await listen()
   const { stream, end } = request(http2(server), CONNECT.path, encoding)
@@ -88,7 +88,7 @@ test.each([
   expect(packets.map(String)).toEqual(['fine'])
 })
 
-test('connections beyond the limit are closed at once', async () => {
+test('connections beyond the limit are closed immediately', async () => {
   const { server } = await listen(2)
   const sockets: Socket[] = []
   let closed = 0
@@ -105,7 +105,7 @@ test('connections beyond the limit are closed at once', async () => {
   await until(() => closed === 5, 'and all of them with the server')
 })
 
-test('a connection carries one link: strangers are counted by their connections', async () => {
+test('a connection carries only one link', async () => {
   const { server, packets } = await listen()
   const session = http2(server)
   const first = request(session, CONNECT.path)
@@ -120,7 +120,7 @@ test('a connection carries one link: strangers are counted by their connections'
   expect(packets.map(String)).toEqual(['one', 'three'])
 })
 
-test('who does not read the answers of reflection is cut off', async () => {
+test('a client that does not read its reflection responses is cut off', async () => {
   const { server } = await listen()
   const path = '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'
   const { stream, end } = request(http2(server), path)
@@ -133,7 +133,7 @@ test('who does not read the answers of reflection is cut off', async () => {
   expect(end.status).toBe('8')
 })
 
-test('few calls of reflection are open at a time, so that strangers leave connections to nodes', async () => {
+test('concurrent reflection calls are limited, so that connections remain for nodes', async () => {
   const { server } = await listen()
   const path = '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'
   const ask = async () => {
@@ -152,9 +152,9 @@ test('few calls of reflection are open at a time, so that strangers leave connec
   expect([status, ...open.map(({ end }) => end.status)]).toEqual(['', '', '', ''])
 })
 
-test('a peer that has frozen keeps no connection of those who gave it up', async () => {
+test('an abandoned connection to a frozen peer is closed', async () => {
   const peer = createServer({ allowHalfOpen: true }, (socket) => {
-    // Only who has let go answers bytes with a reset.
+    // Only a fully closed socket responds to further bytes with a reset.
     socket.on('end', () => {
       const timer = setInterval(() => socket.write('x'), 2)
       socket.on('close', () => clearInterval(timer))

@@ -12,7 +12,10 @@ import { Forwarder, introduce, messages, startNode, stopAll, type TestNode, unti
 
 afterEach(stopAll)
 
-/** Of a gRPC message: compressed u8 (0) | length u32 BE. Source: github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md. */
+/**
+ * Returns the prefix of a gRPC message: compressed u8 (0) | length u32 BE. Source: github.com/grpc/grpc,
+ * doc/PROTOCOL-HTTP2.md.
+ */
 function prefixOf(length: number): Buffer {
   const prefix = Buffer.alloc(5)
   prefix.writeUInt32BE(length, 1)
@@ -21,8 +24,8 @@ function prefixOf(length: number): Buffer {
 
 const QUICK = { backoffMsMin: 5, backoffMsMax: 20 }
 
-/** The sum of a figure over its labels. */
-function figure(source: MetricSource, name: string): number {
+/** Returns a metric summed over its labels. */
+function metricSum(source: MetricSource, name: string): number {
   let sum = 0
   const add = (each: string, _help: string, value: number) => {
     if (each === name) sum += value
@@ -53,21 +56,21 @@ describe('the secret', () => {
     const a = await startNode('a', { secrets, links: QUICK })
     const b = await startNode('b', { secrets: ['one'], links: QUICK })
     expect(await exchange(a, b)).toBe(0)
-    expect(figure(b.peers, 'flockmq_rpc_refusals_total')).toBeGreaterThan(0)
+    expect(metricSum(b.peers, 'flockmq_rpc_refusals_total')).toBeGreaterThan(0)
     stopAll()
     const c = await startNode('c', { secrets: ['one'], links: QUICK })
     const d = await startNode('d', { secrets, links: QUICK })
     expect(await exchange(c, d)).toBe(0)
   })
 
-  test('is changed without downtime: any of the ring is accepted', async () => {
+  test('can be rotated without downtime, because any listed secret is accepted', async () => {
     const a = await startNode('a', { secrets: ['old', 'new'], links: QUICK })
     const b = await startNode('b', { secrets: ['new', 'old'], links: QUICK })
     expect(await exchange(a, b)).toBe(1)
   })
 })
 
-test('another cluster, another node at the address, an older life: refused', async () => {
+test('another cluster, another node at the address and a stale incarnation are refused', async () => {
   const a = await startNode('a', { cluster: 'one', links: QUICK })
   const b = await startNode('b', { cluster: 'two', links: QUICK })
   expect(await exchange(a, b)).toBe(0)
@@ -101,45 +104,42 @@ describe('mTLS', () => {
     stranger.remove()
   })
 
-  test('what is no certificate stops the start', async () => {
+  test('an invalid key prevents the start', async () => {
     const tls = { ...options(authority, 'z'), key: Buffer.from('no key') }
     await expect(startNode('a', { tls })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
   })
 
-  test('a stranger cannot choose a key exchange that holds the node up', async () => {
+  test('a client cannot choose a slow key exchange', async () => {
     const { port } = await startNode('a', { tls: options(authority, 'a') })
     expect(await groupsServed(port)).toEqual(CURVES)
   })
 
-  test('certificates of the cluster are let in', async () => {
+  test('certificates from the cluster CA are accepted', async () => {
     const a = await startNode('a', { tls: options(authority, 'a'), links: QUICK })
     const b = await startNode('b', { tls: options(authority, 'b'), links: QUICK })
     expect(await exchange(a, b)).toBe(1)
   })
 
-  test.each([true, false])(
-    'a connection that is held up is reset, and the link goes on, certificates: %s',
-    async (secure) => {
-      const start = (name: string) => startNode(name, secure ? { tls: options(authority, name) } : {})
-      const [a, b] = [await start('a'), await start('b')]
-      const forwarder = await Forwarder.start(b.port)
-      onTestFinished(() => forwarder.close())
-      a.peers.join({ node: b.id, address: forwarder.address })
-      let seen = 0
-      b.peers.handleMessages(messages(), { received: () => void seen++ })
-      a.peers.send(b.id, messages(), Buffer.from('x'))
-      await until(() => seen === 1, 'the link is open')
-      forwarder.silence()
-      a.peers.send(b.id, messages(), Buffer.from('x'))
-      await until(() => {
-        a.peers.lapse(b.id, 'deliveries')
-        return forwarder.resets > 0
-      }, 'it is reset')
-      await until(() => seen === 2, 'the next connection has brought it')
-    },
-  )
+  test.each([true, false])('a stalled connection is reset and the link continues, with TLS: %s', async (secure) => {
+    const start = (name: string) => startNode(name, secure ? { tls: options(authority, name) } : {})
+    const [a, b] = [await start('a'), await start('b')]
+    const forwarder = await Forwarder.start(b.port)
+    onTestFinished(() => forwarder.close())
+    a.peers.join({ node: b.id, address: forwarder.address })
+    let seen = 0
+    b.peers.handleMessages(messages(), { received: () => void seen++ })
+    a.peers.send(b.id, messages(), Buffer.from('x'))
+    await until(() => seen === 1, 'the link is open')
+    forwarder.silence()
+    a.peers.send(b.id, messages(), Buffer.from('x'))
+    await until(() => {
+      a.peers.lapse(b.id, 'deliveries')
+      return forwarder.resets > 0
+    }, 'it is reset')
+    await until(() => seen === 2, 'the next connection has brought it')
+  })
 
-  test('others are not, and no certificate is not either', async () => {
+  test('foreign and missing certificates are refused', async () => {
     const b = await startNode('b', { tls: options(authority, 'b'), links: QUICK })
     let seen = 0
     b.peers.handleMessages(messages(), { received: () => void seen++ })
@@ -148,14 +148,14 @@ describe('mTLS', () => {
     const a = await startNode('a', { tls: { ...wrong, authority: ca }, links: QUICK })
     introduce(a, b)
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => figure(a.peers, 'flockmq_rpc_attempts_failed_total') > 2, 'several attempts')
+    await until(() => metricSum(a.peers, 'flockmq_rpc_attempts_failed_total') > 2, 'several attempts')
     expect(seen).toBe(0)
-    expect(figure(b.peers, 'flockmq_rpc_incoming_links')).toBe(0)
+    expect(metricSum(b.peers, 'flockmq_rpc_incoming_links')).toBe(0)
   })
 })
 
 describe('strangers', () => {
-  test('random bytes on the port harm nobody', async () => {
+  test('random bytes on the port do not affect the node', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     const random = seededRandom(5)
     for (let i = 0; i < 60; i++) {
@@ -172,7 +172,7 @@ describe('strangers', () => {
     expect(await exchange(a, b)).toBe(1)
   })
 
-  test('random packets in gRPC frames harm nobody', async () => {
+  test('random packets in gRPC frames do not affect the node', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     const random = seededRandom(6)
     const sessions: ClientHttp2Session[] = []
@@ -193,12 +193,12 @@ describe('strangers', () => {
       if (i % 4 === 0) stream.write(prefixOf(0xffff_ffff))
     }
     await until(() => closed === 40, 'all are closed')
-    expect(figure(b.peers, 'flockmq_rpc_violations_total')).toBeGreaterThan(10)
+    expect(metricSum(b.peers, 'flockmq_rpc_violations_total')).toBeGreaterThan(10)
     for (const session of sessions) session.destroy()
     expect(await exchange(a, b)).toBe(1)
   })
 
-  test('that open streams and reset them at once harm nobody', async () => {
+  test('that open and immediately reset streams do not affect the node', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     const paths = ['/flockmq.link.v1.Link/Connect', '/grpc.health.v1.Health/Check', '/no.such/Method']
     for (let i = 0; i < 10; i++) {
@@ -224,7 +224,7 @@ describe('strangers', () => {
     expect(await exchange(a, b)).toBe(1)
   })
 
-  test('that say nothing keep no node away, however many they are, and no proven one suffers', async () => {
+  test('that stay silent cannot lock out new nodes or disturb authenticated ones', async () => {
     const [a, b, c] = [await startNode('a'), await startNode('b'), await startNode('c', { links: QUICK })]
     const seen: string[] = []
     b.peers.handleMessages(messages(), { received: (from) => void seen.push(from) })
@@ -241,16 +241,16 @@ describe('strangers', () => {
     await until(() => closed >= 300 - 64, 'the older ones are closed')
     for (const node of [c, a]) node.peers.send(b.id, messages(), Buffer.from('x'))
     await until(() => seen.length === 3, 'both are heard')
-    expect(figure(a.peers, 'flockmq_rpc_connections_broken_total')).toBe(0)
+    expect(metricSum(a.peers, 'flockmq_rpc_connections_broken_total')).toBe(0)
     for (const socket of sockets) socket.destroy()
   })
 
-  test('that say nothing are hung up on, and only so many are let in', async () => {
+  test('that stay silent are disconnected, and their number is limited', async () => {
     const b = await startNode('b', { links: { handshakeMsMax: 100 }, strangersMax: 3 })
     let closed = 0
     let refused = 0
     const headers = { ':method': 'POST', ':path': '/flockmq.link.v1.Link/Connect', 'content-type': 'application/grpc' }
-    // A connection each: whoever is hung up on takes its connection along.
+    // Use one connection each, because closing a link closes its connection.
     const sessions = Array.from({ length: 5 }, () => {
       const session = connectHttp2(`http://127.0.0.1:${b.port}`)
       session.on('error', () => {})

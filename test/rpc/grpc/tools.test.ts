@@ -13,7 +13,7 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/index.ts'
 import { until } from '../rig.ts'
 
-/** Clients as tools have them, from the files of proto/. */
+/** These tests use clients generated from proto/, as standard tools do. */
 let rpc: Rpc
 const clients: { close(): void }[] = []
 
@@ -37,7 +37,7 @@ async function start(): Promise<void> {
   })
 }
 
-/** What grpc-js decodes, as far as it is looked at here. */
+/** The fields of decoded responses that these tests read. */
 interface Decoded {
   status: string
   listServicesResponse: { service: { name: string }[] }
@@ -90,11 +90,11 @@ test('health: check and watch', async () => {
   watch.cancel()
 })
 
-test('health: only so many watch', async () => {
+test('health: concurrent watches are limited', async () => {
   await start()
   let seen = 0
   let refused = 0
-  // A connection takes 64 streams.
+  // Use two connections, because each allows only 64 streams.
   for (let i = 0; i < 2; i++) {
     const health = client('grpc/health/v1/health.proto', 'grpc.health.v1.Health')
     for (let k = 0; k < 40; k++) {
@@ -138,7 +138,7 @@ test('reflection: services and files', async () => {
   expect(status).toBe(0)
 })
 
-test('a link as grpc-js sees it: hello, challenge; without the secret a refusal', async () => {
+test('a standard client gets a challenge for its hello, and a refusal without the secret', async () => {
   await start()
   const link = client('flockmq/link.proto', 'flockmq.link.v1.Link')
   const call = link.connect()
@@ -168,7 +168,7 @@ test('a link as grpc-js sees it: hello, challenge; without the secret a refusal'
   expect(packets[1]!.refusal).toMatchObject({ reason: 'not-authenticated' })
 })
 
-test('what is not served says so', async () => {
+test('an unknown method returns an error', async () => {
   await start()
   const health = client('grpc/health/v1/health.proto', 'grpc.health.v1.Health')
   const code = await new Promise((resolve) => {

@@ -10,7 +10,7 @@ function setup(max: number) {
   return { strangers, closed, add }
 }
 
-test('the oldest of the address that has most gives way', () => {
+test('the oldest connection of the address with the most is evicted', () => {
   const { closed, add } = setup(4)
   add('10.0.0.1:1', '10.0.0.2:1', '::1:7', '10.0.0.2:2')
   expect(closed).toEqual([])
@@ -20,7 +20,7 @@ test('the oldest of the address that has most gives way', () => {
   expect(closed.at(-1)).toBe('10.0.0.1:1')
 })
 
-test('who has proven who it is, or is gone, counts no more', () => {
+test('authenticated and closed connections no longer count', () => {
   const { strangers, closed, add } = setup(2)
   add('a:1', 'a:2')
   for (const peer of ['a:1', 'a:1', 'b:1']) strangers.remove(peer)

@@ -40,7 +40,7 @@ describe('packets', () => {
     expect([...frameOf(packet).body]).toEqual([7, 7, 7])
   })
 
-  test('of the handshake come back as they were', () => {
+  test('of the handshake survive a round trip', () => {
     const nonce = Buffer.alloc(16, 5)
     const hello = {
       version: 1,
@@ -82,17 +82,17 @@ describe('packets', () => {
 })
 
 test.each([
-  // The peer's, this one's, the round trip; then whether they agree, and how far the peer's is ahead at least.
+  // The peer's clock, the local clock and the round trip, then the expected agreement and skew.
   [500_000, 500_000, 0, true, 0],
   [560_000, 500_000, 0, true, 60_000],
   [560_001, 500_000, 0, false, 60_001],
   [440_000, 500_000, 0, true, -60_000],
   [439_999, 500_000, 0, false, -60_001],
-  // Read at any time since the question left.
+  // The peer may have read its clock at any time during the round trip.
   [496_000, 500_000, 5_000, true, 0],
   [435_000, 500_000, 5_000, true, -60_000],
   [434_999, 500_000, 5_000, false, -60_001],
-  // A node of an older version tells none.
+  // Older releases send no clock.
   [0, 500_000, 0, true, 0],
   [500_000, 0, 0, true, 0],
 ])('clocks: %i here %i after %i ms: agree %s, ahead %i', (peerMs, wallMs, roundTripMs, agree, aheadMs) => {
@@ -119,7 +119,7 @@ describe('a flow', () => {
     return writes.map((packet) => frameOf(packet))
   }
 
-  test('sends within the credit, goes on with more, and frees what is acknowledged', () => {
+  test('sends within its credit, resumes after a grant, and releases acknowledged frames', () => {
     const a = flow()
     a.attach(0, 1_500, 0)
     for (let i = 0; i < 3; i++) a.push(out(1_000))
@@ -131,7 +131,7 @@ describe('a flow', () => {
     expect(a.bufferedBytes).toBe(0)
   })
 
-  test('sends again from where the peer says, and not what it has', () => {
+  test('resends only the frames that the peer lacks', () => {
     const a = flow()
     a.attach(0, 10_000, 0)
     for (let i = 0; i < 4; i++) a.push(out(100))
@@ -144,7 +144,7 @@ describe('a flow', () => {
     expect(a.attach(5, 10_000, 3)).toBe(false)
   })
 
-  test('drops what came before, and breaks on gaps, on too much, and on what cannot be acknowledged', () => {
+  test('drops duplicates, and treats gaps, exceeded credit and impossible acks as violations', () => {
     const a = flow()
     a.attach(0, 0, 0)
     expect(a.receive(incoming(1), 0)).toBe('deliver')
@@ -154,7 +154,7 @@ describe('a flow', () => {
     expect(a.receive(incoming(2, 1, { ack: 1 }), 0)).toBe('violation')
   })
 
-  test('acknowledges late, at a quarter of the window, or when asked', () => {
+  test('acknowledges after a delay, after a quarter of the window, or on a ping', () => {
     const a = flow()
     a.attach(0, 0, 0)
     a.receive(incoming(1), 100)
@@ -178,7 +178,7 @@ describe('a flow', () => {
     expect(take(a, 200)).toEqual([])
   })
 
-  test('grants nothing while answers find no room', () => {
+  test('grants no credit while the send buffer is too full for responses', () => {
     const a = flow()
     a.attach(0, 0, 0)
     a.granting = false
@@ -190,7 +190,7 @@ describe('a flow', () => {
     expect(a.credit).toBe(SMALL.windowBytes + 500)
   })
 
-  test('asks after a silence, breaks after a long one; who slept asks first', () => {
+  test('pings after a silence and breaks after a long one, but pings first after a local stall', () => {
     const { keepaliveMs, silenceMsMax } = SMALL
     const a = flow()
     a.attach(0, 0, 0)
@@ -205,7 +205,7 @@ describe('a flow', () => {
     expect(b.check(60_000 + silenceMsMax - keepaliveMs)).toBe('broken')
   })
 
-  test('asks at once where somebody says that the peer began anew, and breaks a second later without an answer', () => {
+  test('pings immediately on a restart hint, and breaks after a second without a reply', () => {
     const [alive, gone] = [flow(), flow()]
     for (const each of [alive, gone]) {
       each.attach(0, 0, 10_000)
@@ -220,14 +220,14 @@ describe('a flow', () => {
   })
 })
 
-test('waits double up to the bound, and half of each is chance', () => {
+test('the backoff doubles up to its limit, and half of it is random', () => {
   const options = { ...SMALL, backoffMsMin: 10, backoffMsMax: 100 }
   const at = (random: number) => [1, 2, 3, 4, 5, 500].map((failures) => backoffMs(failures, random, options))
   expect(at(0)).toEqual([5, 10, 20, 40, 50, 50])
   expect(at(0.5)).toEqual([7.5, 15, 30, 60, 75, 75])
 })
 
-test('small frames share a slab, large ones get room', () => {
+test('small frames share a slab, and large ones get a new one', () => {
   const writer = new FrameWriter(64 * 1024)
   const put = (bytes: number) => {
     const at = writer.reserve(bytes)

@@ -44,7 +44,7 @@ function acceptor(authenticator: Authenticator = honest, incarnation = 1): Accep
 
 const frame = () => ({ packet: Buffer.alloc(FRAME_HEADER_BYTES + 1), messages: 1, queuedMs: 0 })
 
-/** Lets the two talk until both are silent; gives what the initiator said and did. */
+/** Exchanges packets until both sides are idle, and returns the initiator's packets and effects. */
 function talk(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
   const said: Buffer[] = []
   const lost: string[] = []
@@ -89,14 +89,14 @@ describe('a handshake', () => {
     expect(a.state).toBe('open')
   })
 
-  test('was enough until somebody says that the peer came back: then an open link asks whether it is', () => {
+  test('is followed by a ping after a hint that the peer has restarted', () => {
     const a = initiator()
     talk(a, acceptor())
     a.step({ type: 'hint' }, 0)
     expect(a.ready().writes.map((bytes) => decodePacket(bytes))).toMatchObject([{ type: 'frame', ping: true }])
   })
 
-  test('is possible however many say nothing: the oldest of them gives way', () => {
+  test('succeeds despite many silent connections, by evicting the oldest', () => {
     const b = acceptor()
     const hangUps: number[] = []
     for (let connection = 1; connection <= 15; connection++) {
@@ -111,7 +111,7 @@ describe('a handshake', () => {
     [1_000_000, 1_060_000, 'open', [-60_000, 60_000]],
     [1_000_000, 1_060_001, 'waiting', [-60_001, 60_001]],
     [1_060_001, 1_000_000, 'waiting', [60_001, -60_001]],
-    // One of them is of an older version.
+    // One side runs an older release and sends no clock.
     [1_000_000, 0, 'open', [0, 0]],
     [0, 1_000_000, 'open', [0, 0]],
   ])('compares clocks: %i and %i', (aMs, bMs, state, clocks) => {
@@ -138,14 +138,14 @@ describe('a handshake', () => {
     expect(answers).toEqual(['challenge', 'not-authenticated'])
   })
 
-  test('proves the acceptor, too', () => {
+  test('also authenticates the acceptor', () => {
     const liar = { nonce: honest.nonce, prove: () => Buffer.alloc(32), verify: () => true }
     const a = initiator()
     expect(talk(a, acceptor(liar)).bodies).toBe(0)
     expect(a.state).toBe('refused')
   })
 
-  test('a liar with a new incarnation makes nobody give anything up', () => {
+  test('an unauthenticated claim of a new incarnation discards nothing', () => {
     const a = initiator()
     const next = (b: Acceptor) => {
       const result = talk(a, b)
@@ -156,11 +156,11 @@ describe('a handshake', () => {
     expect(next(acceptor()).bodies).toBe(1)
     expect(next(acceptor(liar, 2))).toMatchObject({ lost: [], bodies: 0, state: 'refused' })
     expect(next(acceptor(honest, 2)).lost).toEqual(['incarnation-gone'])
-    // The older life is not spoken to any more.
+    // The older incarnation is refused from now on.
     expect(next(acceptor(honest, 1))).toMatchObject({ lost: [], bodies: 0, state: 'refused' })
   })
 
-  test('what is proven covers role, hello, challenge and terms', () => {
+  test('the proof covers the role, hello, challenge and terms', () => {
     const [x, y, z, other] = ['x', 'y', 'z', 'other'].map((text) => Buffer.from(text)) as [
       Buffer,
       Buffer,

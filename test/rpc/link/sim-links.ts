@@ -37,7 +37,7 @@ export function secretOf(world: World, secret: string): Authenticator {
 type Inbound = (peer: HostId, incarnation: number, body: Buffer, from: 'initiator' | 'acceptor') => void
 type Lost = (frames: readonly OutFrame[]) => void
 
-/** One life of a node: an acceptor, and an initiator to each peer. Drives them as the real host does. */
+/** One process of a node: an acceptor, and an initiator for each peer, driven as in production. */
 export class SimNode {
   readonly name: HostId
   readonly incarnation: number
@@ -46,7 +46,7 @@ export class SimNode {
   readonly sessions = new Map<HostId, AcceptedSession>()
   readonly initiators = new Map<HostId, Initiator>()
   readonly wires = new Set<SimWire>()
-  /** Bodies that were given out and are not consumed yet, in bytes, by link. */
+  /** Body bytes that were delivered but not yet consumed. */
   heldBytes = 0
   heldBytesMax = 0
   alive = true
@@ -103,7 +103,7 @@ export class SimNode {
     return initiator
   }
 
-  /** As an initiator; false where the buffer is full. */
+  /** Sends on the outgoing link. Returns false if its buffer is full. */
   send(peer: HostId, body: Buffer): boolean {
     const link = this.link(peer)
     if (link.bufferedBytes + body.length > SMALL.bufferBytesMax) return false
@@ -112,7 +112,7 @@ export class SimNode {
     return true
   }
 
-  /** In the other direction of a session that the peer opened. */
+  /** Sends on a session that the peer opened. */
   reply(peer: HostId, body: Buffer): boolean {
     const session = this.sessions.get(peer)
     if (session === undefined || session.bufferedBytes + body.length > SMALL.bufferBytesMax) return false
@@ -233,7 +233,7 @@ export class SimNode {
   }
 }
 
-/** Who can be dialled. */
+/** The simulated network, which knows the nodes that can be dialled. */
 export class Fabric {
   readonly world: World
   readonly nodes = new Map<HostId, SimNode>()
@@ -254,7 +254,7 @@ export class Fabric {
     return wire
   }
 
-  /** Cuts every connection with a chance; some are never heard of again by either side. */
+  /** Cuts each connection with the given probability. Some cuts are silent, so neither side is notified. */
   cutSome(percent: number): void {
     for (const wire of this.wires) {
       if (!wire.alive) this.wires.delete(wire)

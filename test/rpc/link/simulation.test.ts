@@ -13,7 +13,7 @@ interface Sent {
   state: 'sent' | 'delivered' | 'lost'
 }
 
-/** What was sent by whom, and what must hold whenever something arrives. */
+/** Records every sent message, and checks the delivery guarantees on each arrival. */
 class Ledger {
   readonly sent: Sent[] = []
   readonly #last = new Map<string, number>()
@@ -25,13 +25,13 @@ class Ledger {
     return body
   }
 
-  /** `toLife` is the receiver's. */
+  /** Checks an arrival. `toLife` is the receiver's incarnation. */
   arrived(body: Buffer, way: string, toLife: number): void {
     const message = this.sent[body.readUInt32BE(0)]!
-    // Plain comparisons: this runs for every message.
+    // Use plain comparisons instead of `expect`, because this runs for every message.
     if (message.way !== way) throw new Error(`Message ${message.sequence} of ${message.way} came as ${way}`)
     if (message.state === 'delivered') throw new Error(`Message ${message.sequence} came twice`)
-    // One that the sender gave up on may have arrived before; it may not come after.
+    // A message that was reported as discarded may still have arrived.
     message.state = 'delivered'
     const pair = `${way} ${message.fromLife} ${toLife}`
     const last = this.#last.get(pair) ?? -1
@@ -86,7 +86,7 @@ class Links {
     return this.fabric.nodes.get(name)!
   }
 
-  /** Sends something somewhere. */
+  /** Sends a message between two random nodes. */
   act(): void {
     const { random } = this.world
     const from = this.names[random.below(this.names.length)]!
@@ -105,7 +105,7 @@ class Links {
     if (node.link(to).bufferedBytes > SMALL.bufferBytesMax) throw new Error('The buffer is not bounded')
   }
 
-  /** Whoever crashed takes what it had with it. */
+  /** Crashes a node, which loses its buffered messages. */
   crash(name: HostId): void {
     const node = this.node(name)
     node.crash()
@@ -115,7 +115,7 @@ class Links {
     }
   }
 
-  /** Synchronous: nothing here waits for promises. */
+  /** Runs the world synchronously, since no code here awaits promises. */
   run(ms: number): void {
     let over = false
     this.world.clock.after(ms, () => {
@@ -145,7 +145,7 @@ class Links {
 }
 
 describe('links in a simulated network', () => {
-  test.each(seeds(20))('connections break at any packet: nothing lost, doubled, reordered, seed=%i', (seed) => {
+  test.each(seeds(20))('connections that break at any packet lose, duplicate and reorder nothing, seed=%i', (seed) => {
     const links = new Links(seed, 2 + (seed % 3))
     for (const name of links.names) links.node(name).slowPercent = seed % 4 === 0 ? 60 : 0
     for (let round = 0; round < 60; round++) {
@@ -167,7 +167,7 @@ describe('links in a simulated network', () => {
     }
   })
 
-  test.each(seeds(20))('nodes restart: what is given up is reported, the rest holds, seed=%i', (seed) => {
+  test.each(seeds(20))('across restarts, each message is delivered or reported as discarded, seed=%i', (seed) => {
     const links = new Links(seed, 3)
     for (let round = 0; round < 60; round++) {
       const actions = links.world.random.below(40)
@@ -180,7 +180,7 @@ describe('links in a simulated network', () => {
       links.run(links.world.random.below(150))
     }
     for (const each of links.names) if (!links.node(each).alive) links.start(each)
-    // Each way is used once more, so that each link hears of the last restarts.
+    // Use each link once more, so that all of them notice the last restarts.
     for (const from of links.names) {
       for (const to of links.names) {
         const node = links.node(from)
@@ -194,8 +194,8 @@ describe('links in a simulated network', () => {
   })
 })
 
-describe('the simulation sees', () => {
-  test('frames that are sent again, and frames that come twice', () => {
+describe('the simulation covers', () => {
+  test('resent and duplicate frames', () => {
     const links = new Links(7, 2)
     for (let round = 0; round < 100; round++) {
       for (let i = 0; i < 20; i++) links.act()

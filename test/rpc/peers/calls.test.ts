@@ -5,7 +5,7 @@ import { introduce, messages, requests, startNode, stopAll, streams, type TestNo
 
 afterEach(stopAll)
 
-/** The same story for a call over a link and for one within the process. */
+/** The same tests run for calls over a link and for calls within the process. */
 describe.each(['another node', 'this node'])('calls to %s', (where) => {
   async function pair(options: Parameters<typeof startNode>[1] = {}): Promise<{ a: TestNode; b: TestNode }> {
     const a = await startNode('a', options)
@@ -29,7 +29,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
   }
   const requests_ = requests()
 
-  test('an answer comes once, and not before the call returns', async () => {
+  test('the response arrives once, and not before the call returns', async () => {
     const { a, b } = await pair()
     b.peers.handleRequests(requests_, (request, call) => {
       call.answer(request)
@@ -43,7 +43,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     expect(Buffer.from(outcome.answer!).toString()).toBe('q')
   })
 
-  test('a failure keeps code, message and hint; so does one that is thrown', async () => {
+  test('a failed or thrown error keeps its code, message and hint', async () => {
     const { a, b } = await pair()
     let thrown = false
     b.peers.handleRequests(requests_, (_request, call) => {
@@ -99,7 +99,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     expect([outcome.calls, cancelled]).toEqual([1, 1])
   })
 
-  test('nobody serves the channel: NOT_FOUND', async () => {
+  test('a channel without a handler returns NOT_FOUND', async () => {
     const { a, b } = await pair()
     const { outcome } = ask(a, b, 5_000)
     await until(() => outcome.calls > 0, 'the refusal')
@@ -210,7 +210,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
 })
 
 describe('a node', () => {
-  test('that drains finishes what it has and takes nothing new', async () => {
+  test('that drains finishes its calls and rejects new ones', async () => {
     const [a, b] = [await startNode('a'), await startNode('b')]
     introduce(a, b)
     const channel = requests()
@@ -226,14 +226,14 @@ describe('a node', () => {
     expect(b.peers.drain()).toBe(false)
     ask()
     await until(() => outcomes.length === 1, 'the refusal')
-    // Not CLOSED, which would be this node: it may ask another one.
+    // The caller sees UNAVAILABLE, because CLOSED would mean that its own node is closing.
     expect(outcomes).toEqual(['UNAVAILABLE'])
     waiting[0]!.answer(Buffer.from('y'))
     await until(() => b.peers.drain(), 'nothing is left')
     expect(outcomes).toEqual(['UNAVAILABLE', null])
   })
 
-  test('that is forgotten gets nothing any more, and what waits fails', async () => {
+  test('that is removed receives nothing more, and its pending calls fail', async () => {
     const a = await startNode('a')
     const b = await startNode('b')
     introduce(a, b)
@@ -253,7 +253,7 @@ describe('a node', () => {
     expect(b.peers.send(a.id, messages(), Buffer.from('x'))).toBe('unknown-peer')
   })
 
-  test('takes so many calls and streams, and no more', async () => {
+  test('limits its calls and streams', async () => {
     const [a, b] = [await startNode('a', { pendingMax: 3 }), await startNode('b', { streamsMax: 1 })]
     introduce(a, b)
     b.peers.handleRequests(requests(), () => {})

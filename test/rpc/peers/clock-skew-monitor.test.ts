@@ -54,7 +54,7 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
   return { all, run, open }
 }
 
-test('a node whose clock is days ahead gets no link, the others keep theirs, and it is let in when it is set', () => {
+test('only the node whose clock is days ahead loses its links, until its clock is corrected', () => {
   const { all, run, open } = nodes(['n1', 'n2', 'n3'])
   const [n1, n2, n3] = [all[0]!, all[1]!, all[2]!]
   n3.process.skewMs = DAYS_MS
@@ -65,19 +65,19 @@ test('a node whose clock is days ahead gets no link, the others keep theirs, and
   expect([n1.heard.has('n3'), n2.heard.has('n3'), n3.heard.size]).toEqual([false, false, 0])
   const told = n1.log.filter((line) => line.includes('clock'))
   expect(told).toEqual([
-    'The clock of node "n3" is 259200 s ahead of this one\'s: they exchange nothing until the wrong one is set, best by NTP',
+    'The clock of node "n3" is 259200 s ahead of this node\'s: links between them are refused until the wrong clock is corrected. Check NTP on both',
   ])
   expect(n3.log.filter((line) => line.includes('259200 s behind'))).toHaveLength(2)
-  expect(n3.log.join()).not.toContain('does not accept')
+  expect(n3.log.join()).not.toContain('refused the RPC handshake')
   n3.process.skewMs = 0
   run(10_000)
   expect(open()).toEqual(['n2,n3', 'n1,n3', 'n1,n2'])
   expect(n1.peers.clocks.apart.size).toBe(0)
-  expect(n1.log).toContain('The clock of node "n3" agrees with this one\'s again')
+  expect(n1.log).toContain('The clock of node "n3" is in sync with this node\'s again')
   expect(n3.heard.get('n1')).toBeGreaterThan(n1.sent - 3)
 })
 
-test.each([-DAYS_MS, 90_000])('a clock that jumps by %i ms while its links are open is found by them', (jumpMs) => {
+test.each([-DAYS_MS, 90_000])('open links detect a clock step of %i ms', (jumpMs) => {
   const { all, run, open } = nodes(['n1', 'n2', 'n3'])
   run(5_000)
   expect(open()).toEqual(['n2,n3', 'n1,n3', 'n1,n2'])
@@ -87,12 +87,12 @@ test.each([-DAYS_MS, 90_000])('a clock that jumps by %i ms while its links are o
   expect(all[0]!.peers.clocks.apart.size).toBe(2)
 })
 
-test('clocks that are some seconds apart are no reason to part', () => {
+test('a skew below a minute does not close links', () => {
   const { all, run, open } = nodes(['n1', 'n2'])
   all[0]!.process.skewMs = 50_000
   run(60_000)
   expect(open()).toEqual(['n2', 'n1'])
-  expect(all.flatMap(({ log }) => log)).toEqual(['Connected to a node', 'Connected to a node'])
+  expect(all.flatMap(({ log }) => log)).toEqual(['Connected to node n2', 'Connected to node n1'])
 })
 
 test('a node whose wall clock is days ahead adopts cluster time, keeps its links, and is reported', () => {
@@ -107,9 +107,9 @@ test('a node whose wall clock is days ahead adopts cluster time, keeps its links
   run(3_000)
   expect(open()).toEqual(['n2', 'n1'])
   expect(n1.log).toEqual([
-    'Connected to a node',
+    'Connected to node n2',
     expect.stringContaining('The wall clock of node "n2" is 259200 s ahead of'),
-    'The clock of node "n2" agrees with this one\'s again',
+    'The clock of node "n2" is in sync with this node\'s again',
   ])
 })
 

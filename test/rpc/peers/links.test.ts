@@ -46,7 +46,7 @@ describe('messages', () => {
     expect(a.peers.linkState(b.id, 'deliveries')).toBe('open')
   })
 
-  test('what is gathered before the frames of a turn leave is in them', async () => {
+  test('messages sent from beforeFrames are in the frames of that turn', async () => {
     const turns: (() => void)[] = []
     const [a, b] = [await startNode('a', { defer: (callback) => void turns.push(callback) }), await startNode('b')]
     introduce(a, b)
@@ -68,7 +68,7 @@ describe('messages', () => {
     expect(gathered).toBe(2)
   })
 
-  test('who begins to gather as others have gathered is called in the next turn, though nothing else is sent', async () => {
+  test('a callback registered during beforeFrames runs in the next turn, even if nothing else is sent', async () => {
     const turns: (() => void)[] = []
     const a = await startNode('a', { defer: (callback) => void turns.push(callback) })
     let gathered = 0
@@ -98,7 +98,7 @@ describe('messages', () => {
     await until(() => seen === 1, 'it arrived')
   })
 
-  test('to an unknown node, too large, too many: each with its word', async () => {
+  test('an unknown node, an oversized message and a full buffer have distinct results', async () => {
     const a = await startNode('a', { links: { bufferBytesMax: 200_000, messageBytesMax: 150_000 } })
     const channel = messages()
     expect(a.peers.send('x' as HostId, channel, number(1))).toBe('unknown-peer')
@@ -112,7 +112,7 @@ describe('messages', () => {
   })
 })
 
-test('figures tell batches, waits, bytes and links', async () => {
+test('metrics report batches, queue times, bytes and links', async () => {
   const [a, b] = [await startNode('a'), await startNode('b')]
   introduce(a, b)
   b.peers.handleMessages(messages('raft'), { received() {} })
@@ -149,7 +149,7 @@ test('figures tell batches, waits, bytes and links', async () => {
 })
 
 describe('requests', () => {
-  test('are answered, also by errors with their hint, in any order', async () => {
+  test('get responses or errors with hints, in any order', async () => {
     const [a, b] = [await startNode('a'), await startNode('b')]
     introduce(a, b)
     const channel = requests()
@@ -205,7 +205,7 @@ describe('a connection that is cut', () => {
       for (let i = 0; i < 200 && sent - seen.length < ON_THE_WAY_MAX; i++) {
         if (a.peers.send(b.id, channel, number(sent)) === 'accepted') sent++
       }
-      // A link that is cut for long, on a machine that turns fast, must not run into the limit of open calls.
+      // Limit the calls in flight, or a long outage on a fast machine would hit the RPC limit.
       if (asked - answers.size < OPEN_CALLS_MAX) {
         const id = asked++
         a.peers.request(b.id, asking, number(id), { deadlineMs: 20_000 }, (error) => {
@@ -224,7 +224,7 @@ describe('a connection that is cut', () => {
     forwarder.close()
   }, 30_000)
 
-  test('what lapses was given up when the connection broke, and is not handed out by the next one', async () => {
+  test('a request on a channel with lapses is dropped when its connection breaks', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     a.peers.join({ node: b.id, address: '127.0.0.1:1' })
     const asking = requests()
@@ -251,7 +251,7 @@ describe('a connection that is cut', () => {
     expect(handled).toEqual(['lasting 1', 'lapsing 2', 'lasting 2'])
   })
 
-  test('a peer that comes back in a new life: what waits is given back, what comes then arrives', async () => {
+  test('when the peer restarts, pending messages are reported as discarded and later ones arrive', async () => {
     const a = await startNode('a', { links: QUICK })
     let b = await startNode('b', { links: QUICK })
     introduce(a, b)
@@ -290,7 +290,7 @@ describe('a connection that is cut', () => {
     expect(seen).toEqual([1, 4])
   })
 
-  test('a peer that has forgotten the link: what waits is given back, and a new session begins', async () => {
+  test('when the peer has lost the session, pending messages are reported as discarded and a new one starts', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     const forwarder = await Forwarder.start(b.port)
     a.peers.join({ node: b.id, address: forwarder.address })

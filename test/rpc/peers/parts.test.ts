@@ -12,7 +12,7 @@ describe('errors on the wire', () => {
     return errorCodec.read(target.subarray(2, target.length - 2))
   }
 
-  test('keep code, message and hint, with bytes and names that look like marks', () => {
+  test('keep their code, message and hint, including bytes and keys that start with $', () => {
     const hint = { key: Uint8Array.of(0, 200), list: [1, 'ü', null], $bytes: 'no', nested: { $x: { $$y: true } } }
     const back = pass(new BrokerError('EPOCH_MISMATCH', 'Größe', { hint }))
     expect(back.code).toBe('EPOCH_MISMATCH')
@@ -21,7 +21,7 @@ describe('errors on the wire', () => {
     expect(pass(new BrokerError('TIMEOUT', 'x')).hint).toBeNull()
   })
 
-  test('a hint that is too large is left out; a code from the future is careful', () => {
+  test('an oversized hint is dropped, and an unknown code becomes UNAVAILABLE', () => {
     expect(pass(new BrokerError('CONFLICT', 'x', { hint: 'y'.repeat(40_000) })).hint).toBeNull()
     const read = (text: string) => errorCodec.read(Buffer.from(text))
     expect(read('{"code":"NEW_CODE","message":"m"}').code).toBe('UNAVAILABLE')
@@ -42,7 +42,7 @@ describe('deadlines', () => {
     }
   }
 
-  test('end what is due, never early, at most two steps late; what is removed never', () => {
+  test('expire never early and at most two slots late, and not after removal', () => {
     const random = seededRandom(4)
     const wheel = new Deadlines(1_000)
     const entries = Array.from({ length: 500 }, () => {
@@ -64,7 +64,7 @@ describe('deadlines', () => {
     expect(wheel.size).toBe(0)
   })
 
-  test('a long sleep ends all that is due at once', () => {
+  test('all expire together after a long stall', () => {
     const wheel = new Deadlines(0)
     const near = new Entry()
     const far = new Entry()
@@ -78,7 +78,7 @@ describe('deadlines', () => {
 })
 
 describe('bodies', () => {
-  test('bytes that make no sense stop the reader, and never throw', () => {
+  test('malformed bytes stop the reader without throwing', () => {
     const random = seededRandom(9)
     const reader = new BodyReader()
     let stops = 0
@@ -92,7 +92,7 @@ describe('bodies', () => {
     expect(stops).toBeGreaterThan(1_000)
   })
 
-  test('headers come back, by type', () => {
+  test('headers of every type survive a round trip', () => {
     const target = Buffer.alloc(200)
     let at = 0
     for (const type of Object.values(TYPE)) {
@@ -118,7 +118,7 @@ describe('bodies', () => {
     ])
   })
 
-  test('parts make a whole, or nothing', () => {
+  test('fragments are reassembled, and inconsistent ones are rejected', () => {
     const assembler = new Assembler(100)
     expect(assembler.add(5, Buffer.from('ab'))).toBeNull()
     expect(assembler.add(5, Buffer.from('cde'))!.toString()).toBe('abcde')

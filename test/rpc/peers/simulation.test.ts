@@ -20,7 +20,7 @@ const FAST = {
   backoffMsMax: 200,
 }
 
-/** One life of one node in the simulated world. */
+/** One process of a node in the simulated world. */
 class Life {
   readonly peers: LinkedPeers
   readonly id: HostId
@@ -83,7 +83,7 @@ class Life {
   }
 }
 
-/** No promises: one event after the other. */
+/** Steps the world synchronously until the condition holds. */
 function runUntil(world: World, condition: () => boolean, msMax: number): void {
   const endMs = world.elapsedMs + msMax
   while (!condition()) {
@@ -106,7 +106,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
   }
   for (const name of names) begin(name)
   const restarts = seed % 2 === 0
-  /** Calls and streams under way, with who waits for them. */
+  /** The calls and streams in flight, with their caller and target. */
   const open = new Map<object, { from: Life; to: string }>()
   let asked = 0
   let failed = 0
@@ -169,7 +169,7 @@ test.each(seeds(25))('calls and streams over links that break, to nodes that res
       life.end()
       life.peers.close()
       for (const [token, { from, to }] of open) {
-        // Closing ends what waits for others; the rest goes with the process.
+        // close() must fail the calls to other nodes. Local calls end with the process.
         if (from === life && to !== name) problems.push('A call was left open by close')
         if (from === life) open.delete(token)
       }

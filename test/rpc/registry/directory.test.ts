@@ -17,7 +17,7 @@ const count = <T>(values: T[]) => {
 const keys = Array.from({ length: 10_000 }, (_, i) => `client-${i}`)
 
 describe('rendezvous', () => {
-  test('gives shares by weight', () => {
+  test('distributes keys by weight', () => {
     const instances = [instance('a'), instance('b', { weight: 2 }), instance('c', { weight: 0 })]
     const shares = count(keys.map((key) => rendezvous(instances, key)!.id))
     expect(shares.get('a')! / keys.length).toBeCloseTo(1 / 3, 1)
@@ -25,7 +25,7 @@ describe('rendezvous', () => {
     expect(shares.has('c')).toBe(false)
   })
 
-  test('moves only the keys of who left, in whatever order the instances come', () => {
+  test('moves only the keys of a removed instance, regardless of instance order', () => {
     const all = ['a', 'b', 'c', 'd', 'e'].map((id) => instance(id))
     const left = all.filter((each) => each.id !== 'c').reverse()
     for (const key of keys) {
@@ -34,14 +34,14 @@ describe('rendezvous', () => {
     }
   })
 
-  test('agrees with every other program: known answers', () => {
+  test('matches the results of other releases', () => {
     const all = ['a', 'b', 'c'].map((id) => instance(id))
     const answers = ['t1/x', 't1/y', 't2/x', 'ä', '', 'q', 'r', 's'].map((key) => rendezvous(all, key)!.id)
     expect(answers.join('')).toBe('bcaacbbc')
   })
 })
 
-test('of several rules the one with the longest prefix counts, and that for every tenant last', () => {
+test('the rule with the longest prefix wins, and the default rule comes last', () => {
   const directory = new ServiceDirectory({ instances: () => [] }, 'mqtt')
   const tagFor = (tenant: string) => directory.ruleFor(tenant)?.tag ?? null
   expect(tagFor('acme')).toBeNull()
@@ -55,7 +55,7 @@ test('of several rules the one with the longest prefix counts, and that for ever
   expect(['acm', 'acme'].map(tagFor)).toEqual([null, 'other'])
 })
 
-test('clients go to who has the tag, takes new work and can be named to them', () => {
+test('clients go to an instance that has the tag, is not draining and has a Server Reference', () => {
   const tags = ['gold']
   const instances = [
     ...[instance('a'), instance('b', { tags }), instance('c', { tags }), instance('d', { tags, reference: null })],

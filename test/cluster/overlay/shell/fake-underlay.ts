@@ -8,7 +8,7 @@ import type {
   UnderlayPort,
 } from '../../../../src/cluster/underlay/index.ts'
 
-/** An underlay by hand: hosts are what the test says, payloads go to whoever is plugged in. */
+/** An underlay whose membership the test controls. Payloads are passed directly to the other fakes. */
 export class FakeUnderlay implements UnderlayPort {
   readonly self: HostRecord
   readonly cluster = null
@@ -55,7 +55,7 @@ export class FakeUnderlay implements UnderlayPort {
   setMetadata(): void {}
   doubt(): void {}
 
-  /** Changes how it sees a host, and tells so. */
+  /** Sets a member's state and emits the notice. */
   sees(
     id: string,
     state: HostState,

@@ -12,7 +12,7 @@ function pair(): { world: World; nodes: { underlay: FakeUnderlay; overlay: Overl
   const world = new World({ seed: 1 })
   const underlays = [new FakeUnderlay('h0'), new FakeUnderlay('h1')]
   for (const underlay of underlays) for (const peer of underlays) underlay.peers.set(peer.self.id, peer)
-  // One is seen before the overlay is there, the other afterwards.
+  // One member is known before the overlay starts, and the other only afterwards.
   underlays[0]!.sees('h1', 'alive', 'joined')
   const nodes = underlays.map((underlay) => ({
     underlay,
@@ -31,7 +31,7 @@ function figures(overlay: Overlay): Map<string, number> {
   return found
 }
 
-test('an agent: join, update, leave, seen and watched by the other', async () => {
+test('another node sees and is notified of a join, an update and a leave', async () => {
   const { world, nodes } = pair()
   const [mine, theirs] = nodes.map(({ overlay }) => overlay.agent('mqtt'))
   const seen: string[] = []
@@ -57,14 +57,14 @@ test('an agent: join, update, leave, seen and watched by the other', async () =>
   expect([mine!.joined, mine!.members()]).toEqual([false, []])
 })
 
-test('an agent that is asked for later knows who is there', async () => {
+test('an agent that is opened later has the existing members', async () => {
   const { world, nodes } = pair()
   nodes[0]!.overlay.agent('mqtt').join(new Map([['v', '1']]))
   await world.run(1_000)
   expect(nodes[1]!.overlay.agent('mqtt').members()).toEqual([{ host: 'h0', metadata: new Map([['v', '1']]) }])
 })
 
-test('members follow the life of their hosts; a suspect stays', async () => {
+test('agent members disappear with their node, but not while it is suspect', async () => {
   const { world, nodes } = pair()
   nodes[1]!.overlay.agent('mqtt').join(new Map())
   await world.run(1_000)
@@ -116,7 +116,7 @@ test('keys and hints are watched by prefix, and copied', async () => {
   expect(seen.sort()).toEqual(['deleted h0 range/1 ', 'deleted leader/1 '])
 })
 
-test('a watcher that writes is told of it after what was before', () => {
+test('a write made by a watcher is reported after the event that caused it', () => {
   const { nodes } = pair()
   const { keys } = nodes[0]!.overlay
   const seen: string[] = []
@@ -129,7 +129,7 @@ test('a watcher that writes is told of it after what was before', () => {
   expect(seen).toEqual(['a', 'second a', 'b', 'second b'])
 })
 
-test('an agent can be joined and changed at once, also by a watcher', () => {
+test('an agent can be updated right after joining, also from a watcher', () => {
   const { nodes } = pair()
   const { overlay } = nodes[0]!
   const agent = overlay.agent('mqtt')
@@ -141,7 +141,7 @@ test('an agent can be joined and changed at once, also by a watcher', () => {
   expect(agent.members()).toEqual([{ host: 'h0', metadata: new Map([['v', '1']]) }])
 })
 
-test('what cannot be written is an error that says why', () => {
+test('an invalid write throws an error that gives the reason', () => {
   const { overlay } = pair().nodes[0]!
   const failed = (write: () => void) => {
     try {
@@ -153,11 +153,11 @@ test('what cannot be written is an error that says why', () => {
   }
   expect(failed(() => overlay.agent('mqtt').update(new Map()))).toEqual([
     'INVALID_ARGUMENT',
-    'Cannot change the metadata in agent "mqtt": this host has not joined it; join first',
+    'Cannot update the metadata in agent "mqtt": this node has not joined it',
   ])
   expect(failed(() => overlay.keys.set('', bytes('')))).toEqual([
     'INVALID_ARGUMENT',
-    'Cannot set "" on the overlay: names have 1 to 256 bytes of well-formed text',
+    'Cannot set "" on the overlay: names must be 1 to 256 bytes of well-formed text',
   ])
   expect(failed(() => overlay.keys.set('k', new Uint8Array(16_385)))?.[0]).toBe('INVALID_ARGUMENT')
   expect(failed(() => overlay.hints.set('k', bytes(''), 0))?.[1]).toContain('1 ms to 1 h')
@@ -169,7 +169,7 @@ test('what cannot be written is an error that says why', () => {
   expect(new BrokerError('QUOTA_EXCEEDED', '')).toBeInstanceOf(Error)
 })
 
-test('metadata of another version are none, and counted', () => {
+test('undecodable metadata is treated as empty and counted', () => {
   const { underlay, overlay } = pair().nodes[0]!
   const entry = { key: 'amqtt', value: bytes('\u0005x'), version: 1 }
   const delta = { type: 'delta', host: 'h1' as HostId, life: 1, from: 0, to: 1, last: 1, forgotten: 0 } as const
@@ -184,7 +184,7 @@ test('metadata of another version are none, and counted', () => {
   expect(found.get('flockmq_overlay_entries')).toBe(1)
 })
 
-test('a stopped one is silent', async () => {
+test('a stopped overlay sends nothing', async () => {
   const { world, nodes } = pair()
   const { underlay, overlay } = nodes[0]!
   overlay.keys.set('a', bytes(''))

@@ -18,7 +18,7 @@ afterEach(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-/** One host on real sockets of this machine. */
+/** One node on real loopback sockets. */
 class Node {
   readonly id: HostId
   readonly underlay: UnderlayHost
@@ -53,7 +53,9 @@ class Node {
   }
 }
 
-test('three hosts on loopback: members, keys of every size, hints, a restart', { timeout: 60_000 }, async () => {
+test('three nodes on loopback replicate members, keys of every size and hints across a restart', {
+  timeout: 60_000,
+}, async () => {
   const ports = await freePorts(3)
   const nodes = [0, 1, 2].map((index) => new Node(index, ports))
   await Promise.all(nodes.map((node) => node.start()))
@@ -61,7 +63,7 @@ test('three hosts on loopback: members, keys of every size, hints, a restart', {
   for (const { overlay } of nodes) overlay.agent('mqtt').join(new Map([['v', '1']]))
   await all((node) => node.members() === 'h0=1 h1=1 h2=1', 'all are members')
   nodes[1]!.overlay.agent('mqtt').update(new Map([['v', '2']]))
-  // 300 kB: over TCP, in several answers.
+  // 300 kB, which needs several replies over TCP.
   for (let i = 0; i < 20; i++) nodes[0]!.overlay.keys.set(`large/${i}`, new Uint8Array(15_000).fill(i))
   nodes[2]!.overlay.hints.set('leader', bytes('h1'), 60_000)
   await all((node) => node.members() === 'h0=1 h1=2 h2=1', 'the change is known')
@@ -72,7 +74,10 @@ test('three hosts on loopback: members, keys of every size, hints, a restart', {
   expect(text(nodes[0]!.overlay.hints.get('leader')!)).toBe('h1')
 
   await nodes[2]!.stop()
-  await until(() => nodes.slice(0, 2).every((node) => node.members() === 'h0=1 h1=2'), 'who pauses is no member')
+  await until(
+    () => nodes.slice(0, 2).every((node) => node.members() === 'h0=1 h1=2'),
+    'the stopped node is no longer a member',
+  )
   nodes[2] = new Node(2, ports)
   await nodes[2].start()
   nodes[2].overlay.agent('mqtt').join(new Map([['v', '3']]))

@@ -1,4 +1,5 @@
-// One host in a process of its own: `node child.js BUILD OPTIONS`. Prints its view, as JSON on a line, at each change.
+// Runs one underlay in its own process: `node child.js BUILD OPTIONS`. It prints its view as a line of JSON after each
+// change.
 import { pathToFileURL } from 'node:url'
 
 const [build, options] = process.argv.slice(2)
@@ -34,7 +35,7 @@ process.on('SIGTERM', async () => {
   await host.stop()
   clearInterval(keepAlive)
 })
-// Stands still, as a blocked event loop does.
+// SIGUSR2 blocks the event loop for 3 s.
 process.on('SIGUSR2', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_000))
 await host.start().catch(fail)
 show()

@@ -1,10 +1,10 @@
-"""Network namespaces joined by a network that this process is: it loses, delays and cuts.
+"""Connects network namespaces by forwarding their packets, with loss, delay and partitions.
 
     python3 forwarder.py NAME COUNT
 
-makes namespaces NAME0, NAME1, ... in which a host has the address 10.77.0.1, 10.77.0.2, ... Each line on stdin changes
+Creates the namespaces NAME0, NAME1, ... with the addresses 10.77.0.1, 10.77.0.2, ... Each line on stdin changes
 the network: `loss PERCENT`, `delay MS`, `cut 0,1 2` (both ways between the two groups), `join`. Prints `ok` for each
-line, and `ready` at the start. Ends, and takes the namespaces away, at the end of stdin.
+line, and `ready` at the start. At the end of stdin, it removes the namespaces and exits.
 """
 
 import fcntl
@@ -34,7 +34,7 @@ def open_tun(index):
     fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH", device.encode(), IFF_TUN | IFF_NO_PI))
     space = f"{name}{index}"
     sh(f"ip netns add {space}")
-    # The device moves; the descriptor stays here.
+    # The file descriptor keeps working after the device moves into the namespace.
     sh(f"ip link set {device} netns {space}")
     sh(f"ip -n {space} addr add 10.77.0.{index + 1}/24 dev {device}")
     sh(f"ip -n {space} link set {device} up")

@@ -6,8 +6,8 @@ import { until } from '../shell/real-cluster.ts'
 import { ProcessCluster } from './process-host.ts'
 
 /**
- * NETNS=1 as root: real processes in network namespaces of their own, whose network is a process that loses, delays
- * and cuts. Minutes long, so not for every run; what it shows, the simulation shows too.
+ * Set NETNS=1 and run as root. Real processes run in network namespaces, connected by a process that drops, delays and
+ * partitions. It takes minutes, and the simulation covers the same behaviour.
  */
 const RUN = process.env.NETNS !== undefined
 const FORWARDER = resolve('test/cluster/underlay/processes/forwarder.py')
@@ -50,42 +50,38 @@ test.runIf(RUN).each([
   ['a quiet network', []],
   ['20 percent loss', ['loss 20']],
   ['100 ms delay', ['delay 100']],
-])(
-  'three namespaces, cut apart and joined again, with %s: whole within 15 s',
-  { timeout: 300_000 },
-  async (what, lines) => {
-    const network = await Network.create()
-    const cluster = await ProcessCluster.create()
-    try {
-      for (const line of lines) await network.change(line)
-      for (let i = 0; i < HOSTS; i++) {
-        const space = i % SPACES
-        const port = 7_946 + Math.floor(i / SPACES)
-        const options = { host: `10.77.0.${space + 1}`, port, seeds: i === 0 ? [] : ['10.77.0.1:7946'], secrets: ['s'] }
-        cluster.add(options, ['ip', 'netns', 'exec', `${network.name}${space}`]).start()
-      }
-      await until(() => cluster.whole, 'one cluster', 60_000)
-      const heals: number[] = []
-      for (const cut of ['cut 0 1,2', 'cut 0,1 2']) {
-        await network.change(cut)
-        const [left, right] = cut
-          .split(' ')
-          .slice(1)
-          .map((group) => group.split(',').map(Number)) as [number[], number[]]
-        const inSpace = (spaces: number[]) => cluster.hosts.filter((_, i) => spaces.includes(i % SPACES))
-        const apart = () =>
-          inSpace(left).every((host) =>
-            inSpace(right).every((other) => host.sees(other) === 'dead' && other.sees(host) === 'dead'),
-          )
-        await until(apart, 'both sides are dead to each other', 90_000)
-        await network.change('join')
-        heals.push(Math.round(await until(() => cluster.whole, 'whole again', 60_000)))
-      }
-      process.stdout.write(`${what}: whole ${heals.join(' and ')} ms after the joint\n`)
-      for (const ms of heals) expect(ms).toBeLessThan(15_000)
-    } finally {
-      await cluster.end()
-      await network.end()
+])('three namespaces heal within 15 s after a partition, with %s', { timeout: 300_000 }, async (what, lines) => {
+  const network = await Network.create()
+  const cluster = await ProcessCluster.create()
+  try {
+    for (const line of lines) await network.change(line)
+    for (let i = 0; i < HOSTS; i++) {
+      const space = i % SPACES
+      const port = 7_946 + Math.floor(i / SPACES)
+      const options = { host: `10.77.0.${space + 1}`, port, seeds: i === 0 ? [] : ['10.77.0.1:7946'], secrets: ['s'] }
+      cluster.add(options, ['ip', 'netns', 'exec', `${network.name}${space}`]).start()
     }
-  },
-)
+    await until(() => cluster.whole, 'one cluster', 60_000)
+    const heals: number[] = []
+    for (const cut of ['cut 0 1,2', 'cut 0,1 2']) {
+      await network.change(cut)
+      const [left, right] = cut
+        .split(' ')
+        .slice(1)
+        .map((group) => group.split(',').map(Number)) as [number[], number[]]
+      const inSpace = (spaces: number[]) => cluster.hosts.filter((_, i) => spaces.includes(i % SPACES))
+      const apart = () =>
+        inSpace(left).every((host) =>
+          inSpace(right).every((other) => host.sees(other) === 'dead' && other.sees(host) === 'dead'),
+        )
+      await until(apart, 'both sides are dead to each other', 90_000)
+      await network.change('join')
+      heals.push(Math.round(await until(() => cluster.whole, 'whole again', 60_000)))
+    }
+    process.stdout.write(`${what}: whole ${heals.join(' and ')} ms after the joint\n`)
+    for (const ms of heals) expect(ms).toBeLessThan(15_000)
+  } finally {
+    await cluster.end()
+    await network.end()
+  }
+})

@@ -14,10 +14,10 @@ interface View {
   members: { [id: string]: string }
 }
 
-/** Options of a host that can be written as JSON. */
+/** The underlay options that can be passed as JSON. */
 export type ProcessOptions = { [option: string]: unknown }
 
-/** Hosts in processes of their own, where `prefix` of a command line puts them. */
+/** Runs underlays in separate processes, optionally under a command prefix. */
 export class ProcessCluster {
   readonly hosts: ProcessHost[] = []
   readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-processes-'))

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { at, freePorts, until } from '../shell/real-cluster.ts'
 import { ProcessCluster, type ProcessHost } from './process-host.ts'
 
-/** MEASURE=20 repeats what is timed so often, and prints it: not for every run. */
+/** Set MEASURE=20 to repeat the timed steps that often and print the results. */
 const REPEAT = Number(process.env.MEASURE ?? 1)
 const report = (text: string) => process.env.MEASURE !== undefined && process.stdout.write(`${text}\n`)
 
@@ -22,7 +22,7 @@ async function star(cluster: ProcessCluster, count: number): Promise<void> {
   for (const host of cluster.hosts) host.start()
 }
 
-test('nine processes from one seed; one is killed; one stands still; one pauses and comes back', {
+test('nine processes form a cluster, and handle a kill, a stall and a clean restart', {
   timeout: 90_000,
 }, async () => {
   await using(async (cluster) => {
@@ -37,15 +37,16 @@ test('nine processes from one seed; one is killed; one stands still; one pauses 
     report(
       `killed: ${Math.round(await until(() => others().every((host) => host.sees(killed) === 'dead'), 'known dead'))} ms`,
     )
-    // It stood still for 3 s in all that, and declares nobody dead but the killed one.
+    // Despite its 3 s stall, it declares only the killed node dead.
     expect(still.notices).toContain('stalled')
     const blamed = still.notices.filter((notice) => notice.startsWith('dead') && notice.endsWith(`by ${still.id}`))
     expect(blamed.filter((notice) => !notice.startsWith(`dead ${killed.id} `))).toEqual([])
     paused.signal('SIGTERM')
     await until(() => others().every((host) => host === paused || host.sees(paused) === 'dead'), 'it pauses')
-    // A view shows more than the notice that came with it: that one may follow. Some may have given it up before they heard it.
+    // Wait for the notice, which can lag behind the view. Some nodes may have declared it dead before its announcement
+    // arrived.
     const heard = (host: ProcessHost) => host.notices.includes(`dead ${paused.id} by ${paused.id}`)
-    await until(() => others().some(heard), 'it has said so itself')
+    await until(() => others().some(heard), 'its own announcement has arrived')
     await paused.kill()
     paused.start()
     await until(() => cluster.whole, 'it is back')

@@ -23,7 +23,7 @@ describe('texts', () => {
   })
 
   test.each(['', 'a:b', 'a:b:c', 'a:0', 'a:65536', 'a:123456', '[a]:1', '[fd00::1', 'a b:1', 'a:-1', '[1.2.3.4]:1'])(
-    '%s is none',
+    '%s is not a valid endpoint',
     (text) => expect(parseEndpoint(text, 7946)).toBeNull(),
   )
 
@@ -32,7 +32,7 @@ describe('texts', () => {
     ['::ffff:10.0.0.1', '10.0.0.1:7'],
     ['FD00:0:0::1', '[fd00::1]:7'],
     ['fe80::1%eth0', '[fe80::1]:7'],
-  ])('%s in its one form', (ip, address) => {
+  ])('%s is normalized', (ip, address) => {
     expect(addressOf(ip, 7)).toBe(address)
     expect(isAddress(address)).toBe(true)
     expect(addressOf(endpointOf(address as Address).host, endpointOf(address as Address).port)).toBe(address)
@@ -82,7 +82,7 @@ describe('names', () => {
   }
   const seeds = (...hosts: string[]) => hosts.map((host) => ({ host, port: 7 }))
 
-  test('a name stands for all its addresses that the socket can reach', async () => {
+  test('a seed name expands to all addresses that the socket can reach', async () => {
     expect(await lookupSeeds(seeds('headless', '10.0.0.2'), '0.0.0.0', resolve)).toEqual({
       addresses: ['10.0.0.1:7', '10.0.0.2:7'],
       missing: [],
@@ -94,7 +94,7 @@ describe('names', () => {
     expect((await lookupSeeds(seeds('headless'), '::', resolve)).addresses).toHaveLength(3)
   })
 
-  test('what is not found is said', async () => {
+  test('unresolved names are reported', async () => {
     expect(await lookupSeeds(seeds('nobody', 'six', 'self'), '10.0.0.5', resolve)).toEqual({
       addresses: ['127.0.0.1:7'],
       missing: ['nobody', 'six'],
@@ -108,18 +108,18 @@ describe('names', () => {
     ['::', '1.2.3.4', [], '1.2.3.4:9'],
     ['0.0.0.0', null, ['127.0.0.1:5'], '127.0.0.1:7'],
     ['::', null, ['[::1]:5'], '[::1]:7'],
-  ])('listening on %s, told %s, seeds %j: %s', async (ip, host, known, address) => {
+  ])('listening on %s with advertise %s and seeds %j gives %s', async (ip, host, known, address) => {
     const advertise = host === null ? null : { host, port: 9 }
     const options = { advertise, ip, port: 7, seeds: async () => known as Address[] }
     expect(await advertisedAddress(options, resolve)).toBe(address)
   })
 
-  test.each(['nobody', 'six', 'any'])('%s cannot be told to others from IPv4', async (host) => {
+  test.each(['nobody', 'six', 'any'])('%s cannot be advertised by an IPv4 listener', async (host) => {
     const options = { advertise: { host, port: 9 }, ip: '0.0.0.0', port: 7, seeds: async () => [] }
     await expect(advertisedAddress(options, resolve)).rejects.toThrow(`Cannot advertise "${host}"`)
   })
 
-  test('a name to listen on gives IPv4 first', async () => {
+  test('a listen name prefers its IPv4 address', async () => {
     names.localhost = ['::1', '127.0.0.1']
     expect(await listenIp('localhost', resolve)).toBe('127.0.0.1')
     await expect(listenIp('nobody', resolve)).rejects.toThrow('Cannot listen on cluster.host "nobody": no such name')

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { RealCluster, until, using } from './real-cluster.ts'
 
-test('a host that will not dissolve goes on with its own cluster, and others join that', {
+test('a node that declines to dissolve keeps its cluster, and others can join it', {
   timeout: 60_000,
 }, async () => {
   await using(RealCluster.of(2), async ({ hosts: [older, kept] }) => {

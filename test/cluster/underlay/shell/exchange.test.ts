@@ -16,7 +16,7 @@ afterEach(() => {
   for (const close of closing.splice(0)) close()
 })
 
-/** Answers each frame with `answer` of it; timers fire when the test says. */
+/** Starts a server that responds to each frame with the result of `answer`. The test fires its timers. */
 async function serve(answer: (bytes: Buffer) => Uint8Array | null | 'later', frameBytesMax = 100_000) {
   const counters = new ShellCounters()
   const timers = new Set<() => void>()
@@ -56,7 +56,7 @@ function ask(port: number, bytes: Uint8Array, with_ = client()): Promise<Buffer 
   })
 }
 
-/** Open; the server may close it. */
+/** Opens a connection, which the server may close. */
 function dial(port: number, from = '127.0.0.1'): Promise<Socket> {
   return new Promise((resolve) => {
     const socket = connect({ host: '127.0.0.1', port, localAddress: from })
@@ -66,14 +66,14 @@ function dial(port: number, from = '127.0.0.1'): Promise<Socket> {
   })
 }
 
-test.each([0, 1, 1_000, 100_000])('%i bytes there and back', async (size) => {
+test.each([0, 1, 1_000, 100_000])('a round trip of %i bytes', async (size) => {
   const { port, counters } = await serve((bytes) => Buffer.from(bytes).reverse())
   const bytes = Buffer.from(Array.from({ length: size }, (_, i) => i % 251))
   expect(await ask(port, bytes)).toEqual(Buffer.from(bytes).reverse())
   expect(counters).toMatchObject({ connections: 1, connectionsRefused: 0, connectionsBroken: 0, oversized: 0 })
 })
 
-test('no answer, nobody there, too long an answer', async () => {
+test('a missing response, a closed port and an oversized response', async () => {
   const silent = await serve(() => null)
   expect(await ask(silent.port, Buffer.from('x'))).toBeNull()
   expect(await ask(1, Buffer.from('x'))).toBeNull()
@@ -81,7 +81,7 @@ test('no answer, nobody there, too long an answer', async () => {
   expect(await ask(long.port, Buffer.from('x'), client(999))).toBe('oversized')
 })
 
-test('a frame in single bytes, and more behind it', () => {
+test('a frame that arrives byte by byte, with trailing data', () => {
   const reader = new FrameReader(10)
   const frame = frameOf(Buffer.from('0123456789'))
   for (const byte of frame.subarray(0, -1)) expect(reader.push(Buffer.from([byte]))).toBeNull()
@@ -90,7 +90,7 @@ test('a frame in single bytes, and more behind it', () => {
   expect(new FrameReader(10).push(Buffer.from([0xff, 0xff, 0xff, 0xff]))).toBe('oversized')
 })
 
-test('memory follows what came, not what was announced', () => {
+test('memory grows with the bytes received, not with the announced length', () => {
   const reader = new FrameReader(1_000_000)
   const announced = Buffer.alloc(4)
   announced.writeUInt32BE(1_000_000)
@@ -100,7 +100,7 @@ test('memory follows what came, not what was announced', () => {
   expect(reader.heldBytes).toBeLessThan(30_000)
 })
 
-test('an oversized frame, and one that breaks off, are counted', async () => {
+test('oversized and truncated frames are counted', async () => {
   const { port, counters, server } = await serve(() => null, 100)
   const long = await dial(port)
   long.write(frameOf(new Uint8Array(101)))
@@ -113,10 +113,10 @@ test('an oversized frame, and one that breaks off, are counted', async () => {
 })
 
 // Only Linux has all of 127.0.0.0/8.
-test.runIf(process.platform === 'linux')('one address does not take all connections, nor all together', async () => {
+test.runIf(process.platform === 'linux')('connections are limited per address and in total', async () => {
   const { port, counters, server } = await serve(() => 'later')
   for (let i = 0; i < CONNECTIONS_PER_ADDRESS_MAX + 3; i++) await dial(port)
-  await until(() => counters.connectionsRefused === 3, 'the fourth part of them')
+  await until(() => counters.connectionsRefused === 3, 'the excess connections are refused')
   expect(server.connections).toBe(CONNECTIONS_PER_ADDRESS_MAX)
   for (let i = 0; i < CONNECTIONS_MAX + 4; i++) await dial(port, `127.0.0.${2 + (i % 10)}`)
   await until(() => counters.connections === CONNECTIONS_PER_ADDRESS_MAX + 3 + CONNECTIONS_MAX + 4, 'all came')
@@ -125,7 +125,7 @@ test.runIf(process.platform === 'linux')('one address does not take all connecti
   await until(() => server.connections === 0, 'all gone')
 })
 
-test('frames that are not complete hold 16 MiB together at most, and what was held is free again', async () => {
+test('incomplete frames hold at most 16 MiB in total, which is released afterwards', async () => {
   const { port, counters, server } = await serve((bytes) => bytes.subarray(0, 1), 4 * 1_048_576)
   const begin = frameOf(new Uint8Array(3 * 1_048_576)).subarray(0, 1_200_000)
   const sockets = await Promise.all(Array.from({ length: 16 }, () => dial(port)))
@@ -137,7 +137,7 @@ test('frames that are not complete hold 16 MiB together at most, and what was he
   expect(await ask(port, new Uint8Array(2 * 1_048_576))).toHaveLength(1)
 })
 
-test('what takes too long is ended', async () => {
+test('slow connections are closed', async () => {
   const { port, counters, server, timers } = await serve(() => 'later')
   const socket = await dial(port)
   socket.write('\0')
@@ -147,7 +147,7 @@ test('what takes too long is ended', async () => {
   expect(counters.connectionsOverdue).toBe(1)
 })
 
-test('one who asks without end is told to wait', async () => {
+test('the client limits its concurrent exchanges', async () => {
   const { port } = await serve(() => 'later')
   const asking = client()
   const exchange = { to: { host: '127.0.0.1', port }, bytes: new Uint8Array(1), answered: true, timeoutMs: 5_000 }

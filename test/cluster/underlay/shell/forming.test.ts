@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { at, RealCluster, until, using } from './real-cluster.ts'
 
-/** Forming on real sockets: the same list as in the simulation. Waiting is idle, so these run beside each other. */
+/** The formation cases of the simulation, on real sockets. They mostly wait, so they run concurrently. */
 describe.concurrent('forming', () => {
   const star = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)] })
   const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-  test('one seed, which has none itself; all at once', async () => {
+  test('all nodes start together with one seed that has no seeds itself', async () => {
     await using(RealCluster.of(5, star), async (cluster) => {
       await cluster.start()
       expect(await until(() => cluster.whole, 'one cluster')).toBeLessThan(5_000)
@@ -26,7 +26,7 @@ describe.concurrent('forming', () => {
     )
   })
 
-  test('the seed comes last, by a name', async () => {
+  test('the seed is given by name and starts last', async () => {
     await using(
       RealCluster.of(3, (ports, i) => ({ seeds: i === 0 ? [] : [`localhost:${ports[0]}`] })),
       async (cluster) => {
@@ -36,8 +36,8 @@ describe.concurrent('forming', () => {
         }
         await until(() => cluster.whole, 'one cluster')
         expect(cluster.founders).toEqual([cluster.hosts[0]])
-        const [line] = cluster.hosts[1]!.lines.filter((said) => said.startsWith('Waits'))
-        expect(line).toContain(`never founds a cluster of its own`)
+        const [line] = cluster.hosts[1]!.lines.filter((said) => said.startsWith('Waiting'))
+        expect(line).toContain('never founds a cluster itself')
       },
     )
   })
@@ -59,12 +59,12 @@ describe.concurrent('forming', () => {
     })
   })
 
-  test('two of three that are expected wait, and say what they see', async () => {
+  test('two of three expected nodes wait and log how many they see', async () => {
     const options = (ports: number[]) => ({ seeds: ports.map(at), expect: 3 })
     await using(RealCluster.of(3, options), async (cluster) => {
       const [first, second, third] = cluster.hosts
       await Promise.all([first!.start(), second!.start()])
-      await until(() => first!.lines.some((line) => line.includes('this one sees 2 of them')), 'it says so')
+      await until(() => first!.lines.some((line) => line.includes('this node sees 2')), 'it says so')
       await pause(1_500)
       expect(cluster.founders).toEqual([])
       await third!.start()
@@ -72,7 +72,7 @@ describe.concurrent('forming', () => {
     })
   })
 
-  test('a seed comes back with its disk: its cluster is the same', async () => {
+  test('a seed that restarts with its data keeps its cluster', async () => {
     await using(
       RealCluster.of(3, (ports) => ({ seeds: [at(ports[0]!)] })),
       async (cluster) => {
@@ -104,12 +104,12 @@ describe.concurrent('forming', () => {
       await seed!.stop()
       seed!.wipe()
       await seed!.start()
-      // The others ask the seed's address every 10 s, where it does not ask them.
+      // If it has no seeds, it is found when the others ping the seed address, every 10 s.
       await until(() => cluster.whole && seed!.node.cluster!.id === id, 'one cluster again')
     })
   })
 
-  test('all restart but the seed: they find each other by what they remember', async () => {
+  test('nodes that restart without the seed find each other through their saved peers', async () => {
     await using(RealCluster.of(4, star), async (cluster) => {
       await cluster.start()
       await until(() => cluster.whole, 'one cluster')
@@ -120,7 +120,7 @@ describe.concurrent('forming', () => {
     })
   })
 
-  test('two grown clusters of one name stay apart, and say so', async () => {
+  test('two multi-node clusters with one name stay separate and log an error', async () => {
     await using(
       RealCluster.of(4, (ports, i) => ({ seeds: i % 2 === 0 ? [] : [at(ports[i - 1]!)] })),
       async (cluster) => {

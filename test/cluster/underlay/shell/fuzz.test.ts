@@ -10,11 +10,11 @@ import { at, RealCluster, type RealHost, until, using } from './real-cluster.ts'
 /** FUZZ=1000000 for the full run. */
 const PACKETS = Number(process.env.FUZZ ?? 10_000)
 
-/** Bytes of every kind at the open ports of a running host. It goes on, and its memory does not grow. */
+/** Sends fuzzed bytes to the ports of a node that the test starts. It must keep running without growing its memory. */
 test.each([
   ['plain', []],
   ['sealed', ['right']],
-])(`${PACKETS} packets from anybody, %s`, { timeout: 600_000 }, async (_, secrets) => {
+])(`${PACKETS} fuzzed packets, %s`, { timeout: 600_000 }, async (_, secrets) => {
   const options = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)], secrets })
   await using(RealCluster.of(3, options), async (cluster) => {
     await cluster.start()
@@ -31,7 +31,7 @@ test.each([
     const refused = (reason: string) => victim!.metric('flockmq_cluster_packets_refused_total', { reason })!
     expect(refused('oversized')).toBeGreaterThan(0)
     if (secrets.length > 0) {
-      // Nothing of it got in: as if nobody had been there.
+      // With encryption, every packet is rejected and the membership is unaffected.
       expect(refused('plain') + refused('undecryptable')).toBeGreaterThan(PACKETS / 4)
       expect(refused('malformed')).toBe(0)
       expect(victim!.node.members()).toHaveLength(2)
@@ -39,13 +39,13 @@ test.each([
       expect(cluster.whole).toBe(true)
     } else {
       expect(refused('malformed')).toBeGreaterThan(0)
-      // Forged packets may say anything of anybody here; but the host goes on.
+      // Without encryption, forged packets may change the view, but the node must keep responding.
       await answers(port!, victim!, first!)
     }
   })
 })
 
-/** All messages under the header of a member, changed in every way. */
+/** Returns a generator of mutated packets that carry a member's header. */
 function packets(victim: RealHost, member: RealHost): () => Uint8Array {
   const random = seededRandom(11)
   const header = encodeHeader({
@@ -66,7 +66,7 @@ function packets(victim: RealHost, member: RealHost): () => Uint8Array {
   }
 }
 
-/** As datagrams, no faster than they are taken: else the kernel drops most. */
+/** Sends datagrams no faster than the node reads them, or the kernel would drop most. */
 async function flood(victim: RealHost, packet: () => Uint8Array): Promise<void> {
   const socket = createSocket('udp4')
   socket.on('error', () => {})
@@ -81,7 +81,7 @@ async function flood(victim: RealHost, packet: () => Uint8Array): Promise<void> 
   socket.close()
 }
 
-/** Asks who is there, as a member would, until the answer comes. */
+/** Pings the node as a member would, until it replies. */
 async function answers(port: number, victim: RealHost, member: RealHost): Promise<void> {
   const socket = createSocket('udp4')
   const header = encodeHeader({
@@ -100,7 +100,7 @@ async function answers(port: number, victim: RealHost, member: RealHost): Promis
   socket.close()
 }
 
-/** As it is, on a TCP connection: its first bytes are taken for a length, half of the time a right one. */
+/** Writes raw bytes to a TCP connection. Their start is read as the frame length, which is valid half of the time. */
 function pour(port: number, bytes: Uint8Array): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')

@@ -11,7 +11,7 @@ import { at, RealCluster, until, using } from './real-cluster.ts'
 const star = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)] })
 
 describe.concurrent('secrets', () => {
-  test('rotate without downtime: no packet is refused, nobody lost', async () => {
+  test('rotation loses no packet and no member', async () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: ['old'] })
     await using(RealCluster.of(3, options), async (cluster) => {
       await cluster.start()
@@ -42,7 +42,7 @@ describe.concurrent('secrets', () => {
   test.each([
     ['another secret', ['other'], 'undecryptable', 'with another cluster.secret'],
     ['no secret', [], 'plain', 'they are not encrypted'],
-  ])('%s: refused, counted, said', async (_, secrets, reason, line) => {
+  ])('%s: packets are rejected, counted and logged', async (_, secrets, reason, line) => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: i === 0 ? ['right'] : secrets })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
@@ -55,7 +55,7 @@ describe.concurrent('secrets', () => {
     })
   })
 
-  test('what was recorded and is played back is counted, and nothing else', async () => {
+  test('replayed packets are counted and have no other effect', async () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: ['right'] })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
@@ -65,7 +65,7 @@ describe.concurrent('secrets', () => {
       const recorded: Buffer[] = []
       tap.on('message', (bytes) => recorded.push(bytes))
       await new Promise<void>((resolve) => tap.bind(0, '127.0.0.1', resolve))
-      // It asks there whether a seed is back.
+      // Add the tap as a seed, so that the node pings it.
       second!.options = { ...second!.options, seeds: [...second!.options.seeds!, at(tap.address().port)] }
       await second!.stop()
       await second!.start()
@@ -79,7 +79,7 @@ describe.concurrent('secrets', () => {
     })
   })
 
-  test('cannot be set where there were none', async () => {
+  test('cannot be enabled at run time', async () => {
     await using(RealCluster.of(1), async (cluster) => {
       await cluster.start()
       await expect(cluster.hosts[0]!.node.setSecrets(['new'])).rejects.toThrow('while the node runs')
@@ -87,8 +87,8 @@ describe.concurrent('secrets', () => {
   })
 })
 
-describe.concurrent('who is refused', () => {
-  test('another cluster name: counted and said', async () => {
+describe.concurrent('refused nodes and configurations', () => {
+  test('packets with another cluster name are counted and logged', async () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), clusterName: `name-${i}` })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
@@ -96,11 +96,11 @@ describe.concurrent('who is refused', () => {
       const refused = () => member!.metric('flockmq_cluster_packets_refused_total', { reason: 'foreign-name' }) ?? 0
       await until(() => refused() > 1, 'packets are refused')
       expect(stranger!.node.cluster).toBeNull()
-      expect(member!.lines.join('\n')).toContain('they are of a cluster with another cluster.name')
+      expect(member!.lines.join('\n')).toContain('they come from a cluster with another cluster.name')
     })
   })
 
-  test('the later host of one id stops, the first goes on', async () => {
+  test('of two nodes with one id, the later stops and the first continues', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       const [first, second, copy] = cluster.hosts
       await first!.start()
@@ -109,7 +109,7 @@ describe.concurrent('who is refused', () => {
       copy!.id = second!.id
       await copy!.start()
       await until(() => copy!.fatal.length > 0, 'the copy stops')
-      expect(copy!.fatal[0]!.message).toContain(`host id "h1" is in use at 127.0.0.1`)
+      expect(copy!.fatal[0]!.message).toContain('node id "h1" is in use at 127.0.0.1')
       copy!.up = false
       expect(first!.sees(second!)).toBe('alive')
       expect(second!.fatal).toEqual([])
@@ -117,15 +117,15 @@ describe.concurrent('who is refused', () => {
   })
 
   test.each([
-    [{ host: '0.0.0.0' }, 'is beyond loopback: set cluster.secret'],
-    [{ host: '::' }, 'is beyond loopback'],
+    [{ host: '0.0.0.0' }, 'is not a loopback address: set cluster.secret'],
+    [{ host: '::' }, 'is not a loopback address'],
     [{ host: 'no.such.host.invalid' }, 'no such name'],
     [{ clusterName: 'two words' }, 'cluster.name "two words"'],
     [{ seeds: ['a:b:c'] }, 'cluster.seeds "a:b:c" must be host:port'],
     [{ advertise: '1.2.3.4:x' }, 'cluster.advertise "1.2.3.4:x"'],
     [{ advertise: '0.0.0.0' }, 'Cannot advertise "0.0.0.0"'],
     [{ secrets: [''] }, 'must not be empty'],
-    [{ metadata: new Map([['zone', 'z'.repeat(505)]]) }, 'takes 513 of 512 bytes'],
+    [{ metadata: new Map([['zone', 'z'.repeat(505)]]) }, 'takes 513 bytes, and the limit is 512'],
     [{ secrets: Array.from('123456789') }, 'at most 8'],
   ])('%j does not start', async (options, message) => {
     await using(
@@ -151,7 +151,7 @@ describe.concurrent('who is refused', () => {
     )
   })
 
-  test('a port in use: says so', async () => {
+  test('a port in use is reported', async () => {
     await using(
       RealCluster.of(2, (ports) => ({ port: ports[0]! })),
       async (cluster) => {
@@ -186,7 +186,7 @@ describe.concurrent('addresses', () => {
     )
   })
 
-  test('a seed gets its address late: it is found, and so is our own way to it', async () => {
+  test('a seed that resolves late is found, and the advertised address is updated', async () => {
     const known = new Map<string, string[]>()
     const resolve = async (name: string) => {
       const found = /^[\d.]+$/.test(name) ? [name] : known.get(name)
@@ -210,7 +210,7 @@ describe.concurrent('addresses', () => {
     )
   })
 
-  test('a given address is told as it is', async () => {
+  test('a configured advertise address is used unchanged', async () => {
     await using(
       RealCluster.of(1, () => ({ host: '0.0.0.0', secrets: ['s'], advertise: '10.1.2.3:4567' })),
       async (cluster) => {
@@ -220,7 +220,7 @@ describe.concurrent('addresses', () => {
     )
   })
 
-  test('a host follows when it listens elsewhere', async () => {
+  test('the cluster follows a node to its new address', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       await cluster.start()
       await until(() => cluster.whole, 'one cluster')
@@ -235,27 +235,27 @@ describe.concurrent('addresses', () => {
 })
 
 describe.concurrent('life', () => {
-  test('a pause is known at once; forever is forever', async () => {
+  test('a clean stop is announced immediately, and leaving is permanent', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       await cluster.start()
       await until(() => cluster.whole, 'one cluster')
       const [first, second, third] = cluster.hosts
       await second!.stop('pause')
       await until(() => first!.sees(second!) === 'dead', 'it is known')
-      expect(first!.lines.at(-1)).toContain('pauses: it is expected back')
+      expect(first!.lines.at(-1)).toContain('stopped cleanly and is expected to restart')
       const pausedMs = first!.node.stateAgeMs(second!.id)!
       expect(pausedMs).toBeLessThan(first!.node.stateAgeMs(third!.id)!)
       expect(first!.node.stateAgeMs('nobody' as HostId)).toBeNull()
       await third!.stop('leave')
       expect(first!.node.stateAgeMs(second!.id)).toBeGreaterThan(pausedMs)
       await until(() => first!.sees(third!) === 'left', 'it is known')
-      await expect(third!.start()).rejects.toThrow('left cluster "test" for ever')
+      await expect(third!.start()).rejects.toThrow('left cluster "test" permanently')
       await second!.start()
       await until(() => first!.sees(second!) === 'alive', 'it is back')
     })
   })
 
-  test('payloads of all sizes arrive, plain and sealed, and where nobody is they are counted', async () => {
+  test('payloads of all sizes arrive with and without encryption, and undeliverable ones are counted', async () => {
     for (const secrets of [[], ['s']]) {
       await using(
         RealCluster.of(2, (ports, i) => ({ ...star(ports, i), secrets })),
@@ -263,7 +263,7 @@ describe.concurrent('life', () => {
           await cluster.start()
           await until(() => cluster.whole, 'one cluster')
           const [a, b] = cluster.hosts
-          // Also those that just fill a datagram before it is sealed.
+          // Include sizes that just fill a datagram before encryption.
           const sizes = [0, 1, 1_150, 1_290, 1_310, 1_330, 1_400, 65_535]
           for (const size of sizes) a!.node.sendPayload(b!.id, new Uint8Array(size).fill(size % 251))
           await until(() => b!.payloads.length === sizes.length, 'all are there')
@@ -281,14 +281,14 @@ describe.concurrent('life', () => {
     }
   })
 
-  test('listeners hear of changes, and may ask for more', async () => {
+  test('listeners are notified of changes and may call the underlay', async () => {
     await using(RealCluster.of(2, star), async (cluster) => {
       const [first] = cluster.hosts
       const heard: string[] = []
       let end = () => {}
       first!.before = (node) => {
         end = node.on((notice) => {
-          // The machine may be busy.
+          // Ignore stalls, which a busy machine can cause.
           if (notice.type !== 'stalled') heard.push(notice.type)
           if (notice.type === 'joined') node.sendPayload(notice.host.id, new Uint8Array([7]))
         })
@@ -306,7 +306,7 @@ describe.concurrent('life', () => {
   })
 })
 
-test('what a listener causes is told when all heard of its cause', async () => {
+test('an event caused by a listener is dispatched after all listeners have seen its cause', async () => {
   await using(RealCluster.of(1), async ({ hosts: [host] }) => {
     let stopping: Promise<void> | null = null
     host!.before = (node) =>
@@ -321,7 +321,7 @@ test('what a listener causes is told when all heard of its cause', async () => {
 })
 
 describe.concurrent('disk', () => {
-  test('the incarnation rises with each start, and is written before', async () => {
+  test('each start persists a higher incarnation first', async () => {
     await using(RealCluster.of(1), async (cluster) => {
       const [host] = cluster.hosts
       for (let start = 1; start <= 3; start++) {
@@ -334,7 +334,7 @@ describe.concurrent('disk', () => {
     })
   })
 
-  test('a folder of another cluster, or one that is damaged, does not start', async () => {
+  test('a state file that is damaged or from another cluster prevents the start', async () => {
     await using(RealCluster.of(1), async (cluster) => {
       const [host] = cluster.hosts
       await host!.start()
@@ -342,18 +342,18 @@ describe.concurrent('disk', () => {
       host!.options = { ...host!.options, clusterName: 'another' }
       await expect(host!.start()).rejects.toThrow('belongs to cluster "test", and cluster.name is "another"')
       writeFileSync(host!.statePath, '{"format": 1, "clu')
-      await expect(host!.start()).rejects.toThrow('it is damaged or of a newer version')
+      await expect(host!.start()).rejects.toThrow('it is damaged or from a newer version')
     })
   })
 
-  test('a founder that cannot write its cluster down tells nobody of it, and ends', async () => {
+  test('a founder that cannot persist its cluster id stops without announcing it', async () => {
     const stranger = await listen()
     await using(
       RealCluster.of(1, (ports) => ({ seeds: ports.map(at) })),
       async ({ hosts: [founder] }) => {
         await founder!.start()
         rmSync(dirname(founder!.statePath), { recursive: true, force: true })
-        // Whoever is seen is told first that there is a cluster now.
+        // A founder sends the new cluster id to every node that it has seen, so let it see one.
         const hello = helloOf(stranger.address)
         await until(() => {
           stranger.socket.send(hello, founder!.options.port!, '127.0.0.1')
@@ -369,7 +369,7 @@ describe.concurrent('disk', () => {
     stranger.socket.close()
   })
 
-  test('who was in no cluster yet may be given another name', async () => {
+  test('a node that never joined a cluster may change its cluster name', async () => {
     await using(
       RealCluster.of(1, () => ({ seeds: ['127.0.0.1:1'] })),
       async ({ hosts: [host] }) => {
@@ -383,7 +383,7 @@ describe.concurrent('disk', () => {
   })
 })
 
-/** A socket that keeps the packets it hears. */
+/** Opens a UDP socket that records the packets it receives. */
 async function listen() {
   const socket = createSocket('udp4')
   const heard: Packet[] = []
@@ -395,7 +395,7 @@ async function listen() {
   })
   await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve))
   const { port } = socket.address()
-  /** Until all that was sent to it before was heard: its own packet comes behind. */
+  /** Waits until all earlier packets have been received, by sending a marker to itself. */
   const settled = () => {
     socket.send('not a packet', port, '127.0.0.1')
     return until(() => echoed, 'its own packet')
@@ -403,7 +403,7 @@ async function listen() {
   return { socket, address: at(port) as Address, heard, settled }
 }
 
-/** Of a host without a cluster. */
+/** Returns the hello of a node without a cluster. */
 function helloOf(address: Address): Uint8Array {
   const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'stranger' as HostId, life: 5 })
   const hello: Hello = {

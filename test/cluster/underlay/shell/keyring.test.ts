@@ -11,14 +11,14 @@ const [one, two, both, none] = await Promise.all([
   Envelope.derive([]),
 ])
 
-test('the first key seals, all open', () => {
+test('the first key encrypts, and all keys decrypt', () => {
   expect(text(one.open(one.seal(bytes, 'datagram'), 'datagram'))).toBe('\x01 a packet')
   expect(text(both.open(one.seal(bytes, 'datagram'), 'datagram'))).toBe('\x01 a packet')
   expect(text(two.open(both.seal(bytes, 'datagram'), 'datagram'))).toBe('\x01 a packet')
   expect(one.open(both.seal(bytes, 'datagram'), 'datagram')).toBe('undecryptable')
 })
 
-test('a sealed packet is longer by a fixed number of bytes, and twice the same is never the same', () => {
+test('encryption adds a fixed overhead and never repeats a ciphertext', () => {
   const [a, b] = [one.seal(bytes, 'datagram'), one.seal(bytes, 'datagram')]
   expect(a.length).toBe(bytes.length + SEAL_BYTES)
   expect(Buffer.compare(a, b)).not.toBe(0)
@@ -29,7 +29,7 @@ test('a sealed packet is longer by a fixed number of bytes, and twice the same i
   expect(many.size).toBe(2_000)
 })
 
-test('every changed bit, and every cut, is found', () => {
+test('every flipped bit and truncation is detected', () => {
   const sealed = one.seal(bytes, 'datagram')
   for (let bit = 8; bit < sealed.length * 8; bit++) {
     const changed = Uint8Array.from(sealed)
@@ -42,14 +42,14 @@ test('every changed bit, and every cut, is found', () => {
   expect(text(one.open(sealed, 'datagram'))).toBe('\x01 a packet')
 })
 
-test('what travelled in one way does not in another', () => {
+test('a packet of one kind is rejected as another kind', () => {
   expect(one.open(one.seal(bytes, 'request'), 'answer')).toBe('undecryptable')
   expect(one.open(one.seal(bytes, 'answer'), 'request')).toBe('undecryptable')
   expect(one.open(one.seal(bytes, 'datagram'), 'request')).toBe('undecryptable')
   expect(text(one.open(one.seal(bytes, 'answer'), 'answer'))).toBe('\x01 a packet')
 })
 
-test('a replay is found among the last 16,384, also after the keys changed', async () => {
+test('a replay is detected among the last 16,384 packets, also after a key change', async () => {
   const sealed = one.seal(bytes, 'datagram')
   one.open(sealed, 'datagram')
   expect(one.open(sealed, 'datagram')).toBe('replayed')
@@ -57,12 +57,12 @@ test('a replay is found among the last 16,384, also after the keys changed', asy
   expect(rotated.open(sealed, 'datagram')).toBe('replayed')
   for (let i = 0; i < 16_384; i++) one.open(one.seal(bytes, 'datagram'), 'datagram')
   expect(one.open(sealed, 'datagram')).toBe('replayed')
-  // Memory is bounded: at some time it is forgotten.
+  // The replay window is bounded, so the nonce is eventually forgotten.
   for (let i = 0; i < 16_384; i++) one.open(one.seal(bytes, 'datagram'), 'datagram')
   expect(text(one.open(sealed, 'datagram'))).toBe('\x01 a packet')
 })
 
-test('plain and sealed do not mix', () => {
+test('plain and encrypted packets are not interchangeable', () => {
   expect(none.encrypts).toBe(false)
   expect(none.seal(bytes, 'datagram')).toBe(bytes)
   expect(text(none.open(bytes, 'datagram'))).toBe('\x01 a packet')
@@ -70,7 +70,7 @@ test('plain and sealed do not mix', () => {
   expect(one.open(bytes, 'datagram')).toBe('plain')
 })
 
-test('a secret is the same however its letters were composed', async () => {
+test('secrets are Unicode-normalized', async () => {
   const [composed, decomposed] = await Promise.all([Envelope.derive(['caf\u00e9']), Envelope.derive(['cafe\u0301'])])
   expect(text(composed.open(decomposed.seal(bytes, 'datagram'), 'datagram'))).toBe('\x01 a packet')
 })

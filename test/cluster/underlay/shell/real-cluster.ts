@@ -9,12 +9,12 @@ import type { MetricSink } from '../../../../src/base/metrics.ts'
 import type { UnderlayHostOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
 import { UnderlayHost } from '../../../../src/cluster/underlay/index.ts'
 
-/** Hosts on real sockets of this machine, each with a folder of its own. */
+/** Underlays on real loopback sockets, each with its own directory. */
 export class RealCluster {
   readonly hosts: RealHost[] = []
   readonly #folder = mkdtempSync(join(tmpdir(), 'flockmq-underlay-'))
 
-  /** Ports are taken now, so that hosts can name each other before they start. */
+  /** Chooses the ports in advance, so that nodes can be each other's seeds before they start. */
   static async of(count: number, options: (ports: number[], i: number) => Partial<UnderlayHostOptions> = () => ({})) {
     const cluster = new RealCluster()
     const ports = await freePorts(count)
@@ -32,7 +32,7 @@ export class RealCluster {
     await Promise.all(this.hosts.map((host) => host.start()))
   }
 
-  /** All that run see each other, in one cluster. */
+  /** True if all running nodes are in one cluster and see each other. */
   get whole(): boolean {
     const up = this.hosts.filter((host) => host.up)
     const ids = new Set(up.map((host) => host.node.cluster?.id ?? `none of ${host.id}`))
@@ -59,7 +59,7 @@ export class RealHost {
   readonly fatal: Error[] = []
   readonly lines: string[] = []
   options: Partial<UnderlayHostOptions>
-  /** Gets the node before anybody listens to it. */
+  /** Called with the driver before any listener is added. */
   before: (node: UnderlayHost) => void = () => {}
 
   constructor(index: number, statePath: string, options: Partial<UnderlayHostOptions>) {
@@ -89,7 +89,7 @@ export class RealHost {
     await this.node.stop(how)
   }
 
-  /** Its disk is empty: another id at the next start. */
+  /** Empties the node's disk, so that it starts with a new id. */
   wipe(): void {
     rmSync(this.statePath, { force: true })
     this.id = `${this.id}x` as HostId
@@ -103,7 +103,7 @@ export class RealHost {
     return this.notices.filter((notice) => notice.type === type)
   }
 
-  /** A figure as /metrics shows it. */
+  /** Returns the value of a metric. */
   metric(name: string, labels: Record<string, string> = {}): number | undefined {
     let found: number | undefined
     const take = (other: string, _help: string, value: number, of: Readonly<Record<string, string>> = {}) => {
@@ -122,7 +122,7 @@ export class RealHost {
   }
 }
 
-/** Waits until it holds; gives up late, since the machine may be busy. How fast it should be, the simulation says. */
+/** Waits until the condition holds. The timeout is generous, because the simulation is what checks timing. */
 export async function until(condition: () => boolean, what: string, maxMs = 25_000): Promise<number> {
   const start = performance.now()
   while (!condition()) {
@@ -132,7 +132,7 @@ export async function until(condition: () => boolean, what: string, maxMs = 25_0
   return performance.now() - start
 }
 
-/** Free a moment ago, for TCP on loopback. */
+/** Returns loopback TCP ports that were free a moment ago. */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = await Promise.all(
     Array.from(
@@ -148,7 +148,7 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports
 }
 
-/** Runs with a cluster, and ends it whatever happens. */
+/** Runs a test with a cluster and always stops it afterwards. */
 export async function using(made: Promise<RealCluster>, run: (cluster: RealCluster) => Promise<void>): Promise<void> {
   const cluster = await made
   try {

@@ -19,7 +19,7 @@ const state = (incarnation: number): SavedState => ({
 })
 const failed = (error: Error) => expect.fail(error.message)
 
-test('what was written is read, by whatever way it was written', async () => {
+test('synchronous and background writes can be read back', async () => {
   const file = new StateFile(path)
   expect(file.read()).toBeNull()
   file.writeNow(state(1))
@@ -31,7 +31,7 @@ test('what was written is read, by whatever way it was written', async () => {
   expect(new StateFile(path).read()).toEqual({ ...state(3), cluster: null, peers: [], left: true })
 })
 
-test('what is written behind never comes after what was written meanwhile', async () => {
+test('a background write never overwrites a later synchronous one', async () => {
   const file = new StateFile(path)
   for (let incarnation = 1; incarnation <= 50; incarnation++) {
     file.writeSoon(state(incarnation), failed)
@@ -45,7 +45,7 @@ test('what is written behind never comes after what was written meanwhile', asyn
   expect(new StateFile(path).read()!.incarnation).toBe(50)
 })
 
-test('a crash while it is written leaves the old one', () => {
+test('a crash during a write leaves the old state', () => {
   const file = new StateFile(path)
   file.writeNow(state(1))
   writeFileSync(`${path}.now`, '{"format": 1, "clus')
@@ -56,7 +56,7 @@ test('a crash while it is written leaves the old one', () => {
   expect(existsSync(`${path}.now`)).toBe(false)
 })
 
-test('a folder that is gone: now throws, soon is told', async () => {
+test('a missing directory makes writeNow throw and writeSoon report an error', async () => {
   const file = new StateFile(join(folder, 'gone', 'cluster.json'))
   expect(() => file.writeNow(state(1))).toThrow('Cannot write')
   let error: Error | null = null
@@ -75,19 +75,19 @@ test.each<[string, (content: ReturnType<typeof whole>) => unknown]>([
   ['no name', (content) => ({ ...content, clusterName: '' })],
   ['no cluster id', (content) => ({ ...content, cluster: { formedAtMs: 1 } })],
   ['half a cluster', (content) => ({ ...content, cluster: { id: 'c1' } })],
-  ['a cluster that is a text', (content) => ({ ...content, cluster: 'c1' })],
+  ['a cluster that is a string', (content) => ({ ...content, cluster: 'c1' })],
   ['no cluster where null should be', ({ cluster: _, ...content }) => content],
   ['a broken incarnation', (content) => ({ ...content, incarnation: 1.5 })],
   ['a negative incarnation', (content) => ({ ...content, incarnation: -1 })],
   ['no peers', (content) => ({ ...content, peers: null })],
-])('%s: refused, since the cluster would be lost in silence', (_, change) => {
+])('%s: refused, so that the cluster id is not silently lost', (_, change) => {
   const file = new StateFile(path)
   file.writeNow(state(1))
   writeFileSync(path, JSON.stringify(change(whole())) ?? '{')
-  expect(() => file.read()).toThrow('it is damaged or of a newer version')
+  expect(() => file.read()).toThrow('it is damaged or from a newer version')
 })
 
-test('a peer that is no address is left out', () => {
+test('an invalid peer address is skipped', () => {
   const file = new StateFile(path)
   file.writeNow(state(1))
   writeFileSync(path, JSON.stringify({ ...whole(), peers: ['flock-0:7946', 7, '10.0.0.2:7946'] }))

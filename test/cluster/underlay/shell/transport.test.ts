@@ -23,7 +23,7 @@ interface Side {
   heard: string[]
 }
 
-/** Requests are answered with themselves, backwards. */
+/** Starts a transport that responds to each request with its bytes reversed. */
 async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
   const sockets = await bindSockets(ip, 0)
   const counters = new ShellCounters()
@@ -47,7 +47,7 @@ async function side(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
 
 const bytes = Buffer.from('abc')
 
-test('datagrams and exchanges, from the address that others know', async () => {
+test('datagrams and exchanges are sent from the listen address', async () => {
   const ip = process.platform === 'linux' ? '127.0.0.9' : '127.0.0.1'
   const [a, b] = [await side(ip), await side()]
   a.transport.send({ to: b.address, bytes })
@@ -62,7 +62,7 @@ test('datagrams and exchanges, from the address that others know', async () => {
   expect(a.heard).toEqual(['exchanged 7 cba'])
 })
 
-test('what only looks like an address is no name to look up', async () => {
+test('an invalid IP address is never resolved as a name', async () => {
   const { transport, counters, heard } = await side()
   for (const to of ['[:::::]:5', '01.2.3.4:5'] as Address[]) {
     transport.send({ to, bytes })
@@ -74,7 +74,7 @@ test('what only looks like an address is no name to look up', async () => {
   expect(counters).toMatchObject({ sendFailures: 2, exchangesRefused: 2 })
 })
 
-test('a datagram from a port that nobody can answer to, and one that is too long', async () => {
+test('a datagram from port 0 and an oversized one are dropped', async () => {
   const { sockets, heard, counters } = await side()
   const from = { address: '127.0.0.1', family: 'IPv4', size: 3 }
   sockets.udp.emit('message', bytes, { ...from, port: 0 })
@@ -84,7 +84,7 @@ test('a datagram from a port that nobody can answer to, and one that is too long
   expect(counters.oversized).toBe(1)
 })
 
-test('what is not sealed as it should be is refused, answers too', async () => {
+test('requests and responses with the wrong encryption are refused', async () => {
   const [plain, sealed, other] = [await side(), await side('127.0.0.1', ['s']), await side('127.0.0.1', ['t'])]
   plain.transport.send({ to: sealed.address, bytes })
   other.transport.exchange({ exchange: 7, to: sealed.address, bytes, answered: true, timeoutMs: 1_000 })
@@ -98,7 +98,7 @@ test('what is not sealed as it should be is refused, answers too', async () => {
   expect(other.heard).toEqual(['exchanged 7 nothing'])
 })
 
-test('after the end nothing is heard', async () => {
+test('no handler is called after close', async () => {
   const [a, b] = [await side(), await side()]
   const idle = connect(b.sockets.port, '127.0.0.1')
   idle.on('error', () => {})

@@ -26,63 +26,69 @@ const h2 = 'h2' as HostId
 const h3 = 'h3' as HostId
 
 test.each<[UnderlayNotice, string]>([
-  [{ type: 'joined', host: view() }, 'info: Host h2 at 10.0.0.2:7946 is a member'],
+  [{ type: 'joined', host: view() }, 'info: Node h2 at 10.0.0.2:7946 joined the cluster'],
   [
     { type: 'alive', host: view(), previous: view({ state: 'dead' }) },
-    'info: Host h2 .* is alive again, after it was dead',
+    'info: Node h2 .* is alive again \\(it was dead\\)',
   ],
-  [{ type: 'suspect', host: view({ state: 'suspect' }), by: h3 }, 'info: Host h2 .* does not answer, says h3'],
-  [{ type: 'dead', host: view({ state: 'dead' }), by: h3 }, 'warn: Host h2 .* is dead'],
-  [{ type: 'dead', host: view({ state: 'dead' }), by: h2 }, 'info: Host h2 .* pauses: it is expected back'],
-  [{ type: 'left', host: view({ state: 'left' }) }, 'info: Host h2 .* left the cluster for ever'],
-  [{ type: 'restarted', host: view(), previous: view() }, 'info: Host h2 .* was restarted'],
-  [{ type: 'changed', host: view(), previous: view() }, 'debug: Host h2 tells news'],
+  [
+    { type: 'suspect', host: view({ state: 'suspect' }), by: h3 },
+    'info: Node h2 .* is suspect: it did not acknowledge probes from node h3',
+  ],
+  [{ type: 'dead', host: view({ state: 'dead' }), by: h3 }, 'warn: Node h2 .* is dead'],
+  [
+    { type: 'dead', host: view({ state: 'dead' }), by: h2 },
+    'info: Node h2 .* stopped cleanly and is expected to restart',
+  ],
+  [{ type: 'left', host: view({ state: 'left' }) }, 'info: Node h2 .* left the cluster permanently'],
+  [{ type: 'restarted', host: view(), previous: view() }, 'info: Node h2 .* restarted'],
+  [{ type: 'changed', host: view(), previous: view() }, 'debug: Node h2 changed its metadata'],
   [
     { type: 'changed', host: view(), previous: view({ address: contact }) },
-    'info: Host h2 .* was at 10.0.0.9:7946 before',
+    'info: Node h2 .* changed its address from 10.0.0.9:7946',
   ],
-  [{ type: 'forgotten', host: view() }, 'info: Host h2 .* is forgotten'],
-  [{ type: 'waiting', reason: 'expecting', sees: 2, expect: 3 }, 'info: Waits for 3 hosts .* this one sees 2 of them'],
-  [{ type: 'waiting', reason: 'expecting', sees: 1, expect: 3 }, 'info: Waits .* itself. .*cluster.secret'],
-  [{ type: 'waiting', reason: 'listening', sees: 1, expect: 0 }, 'info: The only seed is this host'],
+  [{ type: 'forgotten', host: view() }, 'info: Node h2 .* was removed from the member list'],
+  [{ type: 'waiting', reason: 'expecting', sees: 2, expect: 3 }, 'info: Waiting for 3 nodes .* this node sees 2'],
+  [{ type: 'waiting', reason: 'expecting', sees: 1, expect: 3 }, 'info: Waiting .* \\(itself\\). .*cluster.secret'],
+  [{ type: 'waiting', reason: 'listening', sees: 1, expect: 0 }, 'info: The only seed is this node'],
   [
     { type: 'waiting', reason: 'seeds-silent', sees: 1, expect: 0 },
-    'info: Waits .* at 10.0.0.1:7946, flock:7946: .* never',
+    'info: Waiting .* at 10.0.0.1:7946, flock:7946: .* never',
   ],
   [{ type: 'formed', clusterId, formedAtMs: 1 }, 'info: Founded cluster "farm"'],
   [{ type: 'adopted', clusterId, contact }, 'info: Joined cluster "farm" through 10.0.0.9:7946'],
   [
     { type: 'dissolve', clusterId, into, contact },
-    'warn: Cluster .* at 10.0.0.9:7946: the fresh one of this host ends, unless it holds data of users',
+    "warn: Cluster .* at 10.0.0.9:7946: dissolving this node's new cluster to join it, unless it holds user data",
   ],
   [{ type: 'refused-cluster', clusterId, address: contact }, 'error: Another cluster named "farm" is at 10.0.0.9:7946'],
   [
     { type: 'duplicate-id', address: contact, refused: true },
-    'error: .* in use at 10.0.0.9:7946: was the data folder copied',
+    'error: .* in use at 10.0.0.9:7946, so this node stops. Was the data directory copied',
   ],
   [
     { type: 'duplicate-id', address: contact, refused: false },
-    'warn: A second host .* at 10.0.0.9:7946, and was refused',
+    'warn: Duplicate node id: refused a second node .* at 10.0.0.9:7946',
   ],
-  [{ type: 'refuted', by: h3, incarnation: 4 }, 'info: Host h3 took this host for gone'],
-  [{ type: 'stalled', lateMs: 2_500.4 }, 'warn: This process stood still for 2500 ms'],
-  [{ type: 'stalled', lateMs: 250 }, 'debug: This process stood still for 250 ms'],
-  [{ type: 'departed' }, 'info: The other hosts know'],
-])('%j is said as: %s', (notice, line) => {
+  [{ type: 'refuted', by: h3, incarnation: 4 }, 'info: Refuted a report from node h3'],
+  [{ type: 'stalled', lateMs: 2_500.4 }, 'warn: Process stalled for 2500 ms'],
+  [{ type: 'stalled', lateMs: 250 }, 'debug: Process stalled for 250 ms'],
+  [{ type: 'departed' }, 'info: Announced the shutdown'],
+])('%j is logged as: %s', (notice, line) => {
   const told = narrator()
   told.narrator.tell(notice)
   expect(told.lines).toHaveLength(1)
   expect(told.lines[0]).toMatch(new RegExp(`^${line}`))
 })
 
-test('refused packets are told once a minute and reason, with their number', async () => {
+test('rejected packets are logged once a minute per reason', async () => {
   const world = new World({ seed: 1 })
   const told = narrator(world.clock)
   for (let i = 0; i < 100; i++) told.narrator.refused('plain', 'a')
   told.narrator.refused('undecryptable', 'b')
   expect(told.lines).toEqual([
-    'warn: Packets are refused: they are not encrypted, and this host has a cluster.secret',
-    'warn: Packets are refused: they are encrypted with another cluster.secret, or damaged',
+    'warn: Rejecting gossip packets: they are not encrypted, but this node has a cluster.secret',
+    'warn: Rejecting gossip packets: they are encrypted with another cluster.secret, or damaged',
   ])
   await world.run(59_000)
   told.narrator.refused('plain', 'a')
@@ -92,7 +98,7 @@ test('refused packets are told once a minute and reason, with their number', asy
   expect(told.lines).toHaveLength(3)
 })
 
-test('lag is what a timer is late', () => {
+test('the lag meter reports how late its timer fires', () => {
   let nowMs = 0
   let due: (() => void) | null = null
   const clock: Clock = {
