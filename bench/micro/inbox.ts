@@ -23,8 +23,8 @@ const inbox = createInbox({
   ...{ ...common, node: 'n1', incarnations: { next: () => 1 } },
   serve: (coprocessor, observer) => store.serve(coprocessor, observer),
 })
-const nobody = { nodeGone: async () => {}, renewed: async () => {}, memberLost: async () => {} }
-inbox.start({ ...nobody, publishWill: async () => {}, sessionEnded: () => {}, dropped: () => {} })
+const noop = { nodeGone: async () => {}, renewed: async () => {}, memberLost: async () => {} }
+inbox.start({ ...noop, publishWill: async () => {}, sessionEnded: () => {}, dropped: () => {} })
 
 let connections = 0
 async function attach(name: string): Promise<Owner> {

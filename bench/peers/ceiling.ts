@@ -40,7 +40,7 @@ class Peer {
 }
 
 const routes = new Map<string, Peer[]>()
-const nobody: Peer[] = []
+const noPeers: Peer[] = []
 const dirty: Peer[] = []
 let scheduled = false
 
@@ -67,7 +67,7 @@ function parse(peer: Peer, bytes: Buffer): number {
   let runStart = 0
   let topicAt = 0
   let topicLength = -1
-  let targets = nobody
+  let targets = noPeers
   while (bytes.length - at >= 2) {
     let body = at + 1
     let length = 0
@@ -84,8 +84,8 @@ function parse(peer: Peer, bytes: Buffer): number {
       runStart = at
       topicAt = body + 2
       topicLength = newLength
-      targets = nobody
-      if (type === 3) targets = routes.get(bytes.toString('latin1', topicAt, topicAt + newLength)) ?? nobody
+      targets = noPeers
+      if (type === 3) targets = routes.get(bytes.toString('latin1', topicAt, topicAt + newLength)) ?? noPeers
     }
     if (type !== 3) answer(peer, bytes, type, body, body + length)
     at = body + length

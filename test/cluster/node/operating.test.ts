@@ -46,11 +46,11 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
     const voters = ranges[0]!.replicas.map(({ node }) => node)
     const [heir] = voters.filter((name) => name !== ranges[0]!.leader!.node)
     expect(await second!.run('ranges', 'transfer', 'retain-1', '--to', heir!)).toMatchObject({ code: 0, stderr: '' })
-    const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`${heir} leads it`)
+    const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`Leader: ${heir}`)
     await eventually(leads, 'another leader')
 
     const ended = await second!.run('decommission', 'n1')
-    expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is gone for ever') })
+    expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is decommissioned') })
     expect(await first!.kill('SIGTERM')).toMatchObject({ code: 0 })
     await expect(first!.start()).rejects.toThrow(
       /this node has left cluster "flockmq" permanently; start with an empty data directory/,

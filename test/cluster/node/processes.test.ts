@@ -93,7 +93,7 @@ test('three nodes with one list of seeds and cluster.expect found one cluster to
     expect(await first.run('ranges')).toMatchObject({ code: 4, stdout: expect.stringMatching(/^0 ranges/) })
     const ready = await fetch(`${first.api}/readyz`)
     expect(ready.status).toBe(503)
-    expect(await ready.text()).toMatch(/Waits for 3 nodes that all see each other; this one sees [12]/)
+    expect(await ready.text()).toMatch(/Waiting for 3 nodes that all see each other; this one sees [12]/)
     expect(first.output).toMatch(/^started .*\nnot ready {2}/m)
     await third.start()
     await fleet.whole()
@@ -234,15 +234,15 @@ test('with mutual TLS, a node with a certificate from another CA cannot make cal
       const first = fleet.add(tls(own, 'n1'))
       await first.start()
       const second = fleet.add(['--seed', first.address, ...tls(own, 'n2')])
-      const stranger = fleet.add(['--seed', first.address, ...tls(foreign, 'n3')])
-      await Promise.all([second.start(), stranger.start()])
+      const outsider = fleet.add(['--seed', first.address, ...tls(foreign, 'n3')])
+      await Promise.all([second.start(), outsider.start()])
       await fleet.whole()
       const ask = async (asked: NodeProcess) => {
         const { id } = (await first.sees(asked))!
         return (await first.get(`/api/v1/members/${id}`)) as { status?: object; code?: string }
       }
       expect((await ask(second)).status).toMatchObject({ name: 'n2' })
-      expect(await ask(stranger)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
+      expect(await ask(outsider)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
     })
   } finally {
     own.remove()

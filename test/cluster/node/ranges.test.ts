@@ -54,7 +54,7 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     truncateSync(largest, statSync(largest).size >> 1)
     await third.start()
     await fleet.whole()
-    expect(third.output).toMatch(/the replica here is given up, the disk has lost writes/)
+    expect(third.output).toMatch(/Replica dropped: .*the disk has lost writes/)
     await fleet.replicated(3)
     // Killing the first node loses nothing, because the third has been rebuilt.
     await first.kill()

@@ -97,7 +97,7 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     // A drained node has no clients or leaders, and accepts no new ones.
     const drained = await n2.run('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
-    expect(drained.stdout).toMatch(/^n1 has no clients and leads nothing that another node could: stop it$/m)
+    expect(drained.stdout).toMatch(/^n1 is drained and can be stopped$/m)
     await eventually(async () => moved().length === 6, 'six have left')
     const takes = async () => {
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }
@@ -107,7 +107,7 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     await expect(connect(first, 'late', 5)).rejects.toThrow(/0x9c|156|Use another server/i)
     expect((await n1.run('status')).code).toBe(4)
     expect((await n1.run('drain', 'n2')).stderr).toContain('Cannot drain n2: no other node')
-    expect((await n1.run('drain', '--cancel')).stdout).toBe('n1 serves clients\n')
+    expect((await n1.run('drain', '--cancel')).stdout).toBe('n1 is not draining and accepts clients\n')
     await (await connect(first, 'late', 5)).mqtt.endAsync(true)
 
     // A traffic rule that is set on one node applies on the other.

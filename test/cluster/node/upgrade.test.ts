@@ -114,8 +114,8 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     await third.kill('SIGTERM')
     const refused = await third.ends()
     expect(refused.code).toBe(1)
-    expect(refused.stdout).toContain(`cannot do what this cluster relies on: ${FEATURE}; upgrade it`)
-    expect(refused.stdout).not.toContain('disk failed')
+    expect(refused.stdout).toContain(`lacks features that the cluster has enabled: ${FEATURE}; upgrade it`)
+    expect(refused.stdout).not.toContain('Disk write failed')
     await publish(first, 'without the third')
 
     const got: string[] = []

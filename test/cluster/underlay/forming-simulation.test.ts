@@ -121,8 +121,8 @@ describe('two clusters of one name', () => {
   }
   const meet = (cluster: SimCluster) => {
     cluster.heal()
-    const [, , , stranger] = cluster.hosts
-    stranger!.step({ type: 'seeds', addresses: [cluster.hosts[1]!.address], complete: true })
+    const [, , , outsider] = cluster.hosts
+    outsider!.step({ type: 'seeds', addresses: [cluster.hosts[1]!.address], complete: true })
   }
   const eventsOf = (host: SimHost, type: string) => host.events.filter(({ event }) => event.type === type)
 

@@ -8,7 +8,7 @@ import { SimCluster } from './sim-cluster.ts'
 /** FUZZ=1000000 for the full run. */
 const PACKETS = Number(process.env.FUZZ ?? 100_000)
 
-const STRANGER = '10.9.9.9:1' as Address
+const OUTSIDER = '10.9.9.9:1' as Address
 
 /**
  * Feeds a running node datagrams and TCP frames: valid packets with flipped, truncated or added bytes, and random
@@ -34,12 +34,12 @@ test(`${PACKETS} fuzzed packets`, { timeout: 600_000 }, () => {
     const decoded = decodePacket(bytes, 1_400)
     const now = cluster.now + i / 100
     if (random.below(4) === 0) underlay.step({ type: 'request', request: i, bytes }, now)
-    else underlay.step({ type: 'datagram', from: STRANGER, bytes }, now)
+    else underlay.step({ type: 'datagram', from: OUTSIDER, bytes }, now)
     const ready = underlay.ready()
     sentMax = Math.max(sentMax, ready.datagrams.length + ready.exchanges.length + ready.answers.length)
     for (const { to, bytes: sent } of ready.datagrams) {
       bytesMax = Math.max(bytesMax, sent.length)
-      if (to === STRANGER && decoded === 'malformed') answered++
+      if (to === OUTSIDER && decoded === 'malformed') answered++
     }
     for (const { type } of ready.events) if (type === 'duplicate-id' || type === 'departed') fooled++
     if (i % 1_000 === 0) expect(underlay.members().length).toBeLessThan(64)

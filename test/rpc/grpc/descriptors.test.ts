@@ -37,7 +37,7 @@ test("each channel's comment matches its declaration: call style, link kind and 
   for (const { name, comment } of told) {
     const channel = declared.get(name)
     const is = /^(\w+), (\w+), (\w+): .* (src\/\S+\.ts)$/.exec(comment)
-    if (channel === undefined) expect(comment).toMatch(/^Kept for \w+: nothing travels on it\.$/)
+    if (channel === undefined) expect(comment).toMatch(/^Reserved for \w+ and unused\.$/)
     else {
       const { service, type, kind } = channel
       expect([name, is?.[1], is?.[2], is?.[3]]).toEqual([name, service, type, kind])

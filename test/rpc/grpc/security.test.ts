@@ -90,18 +90,18 @@ test('another cluster, another node at the address and a stale incarnation are r
 
 describe('mTLS', () => {
   let authority: Authority
-  let stranger: Authority
+  let outsider: Authority
   const options = (from: Authority, name: string): TlsOptions => {
     const { cert, key } = from.issue(name, `/CN=${name}`)
     return { authority: readFileSync(from.ca.cert), certificate: readFileSync(cert), key: readFileSync(key) }
   }
   beforeAll(() => {
     authority = new Authority('Cluster')
-    stranger = new Authority('Stranger')
+    outsider = new Authority('Stranger')
   })
   afterAll(() => {
     authority.remove()
-    stranger.remove()
+    outsider.remove()
   })
 
   test('an invalid key prevents the start', async () => {
@@ -144,7 +144,7 @@ describe('mTLS', () => {
     let seen = 0
     b.peers.handleMessages(messages(), { received: () => void seen++ })
     const { authority: ca } = options(authority, 'x')
-    const wrong = options(stranger, 'a')
+    const wrong = options(outsider, 'a')
     const a = await startNode('a', { tls: { ...wrong, authority: ca }, links: QUICK })
     introduce(a, b)
     a.peers.send(b.id, messages(), Buffer.from('x'))
@@ -154,7 +154,7 @@ describe('mTLS', () => {
   })
 })
 
-describe('strangers', () => {
+describe('unauthenticated peers', () => {
   test('random bytes on the port do not affect the node', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
     const random = seededRandom(5)

@@ -2,12 +2,12 @@ import { expect, test } from 'vitest'
 import { Strangers } from '../../../src/rpc/grpc/unauthenticated-connections.ts'
 
 function setup(max: number) {
-  const strangers = new Strangers(max)
+  const connections = new Strangers(max)
   const closed: string[] = []
   const add = (...peers: string[]) => {
-    for (const peer of peers) strangers.add(peer, { destroy: () => closed.push(peer) as never })
+    for (const peer of peers) connections.add(peer, { destroy: () => closed.push(peer) as never })
   }
-  return { strangers, closed, add }
+  return { connections, closed, add }
 }
 
 test('the oldest connection of the address with the most is evicted', () => {
@@ -21,9 +21,9 @@ test('the oldest connection of the address with the most is evicted', () => {
 })
 
 test('authenticated and closed connections no longer count', () => {
-  const { strangers, closed, add } = setup(2)
+  const { connections, closed, add } = setup(2)
   add('a:1', 'a:2')
-  for (const peer of ['a:1', 'a:1', 'b:1']) strangers.remove(peer)
+  for (const peer of ['a:1', 'a:1', 'b:1']) connections.remove(peer)
   add('a:3')
   expect(closed).toEqual([])
   add('a:4')

@@ -282,7 +282,7 @@ describe('a connection that is cut', () => {
     })
     b = await startNode('b', { port, incarnation: 2, links: QUICK })
     b.peers.handleMessages(channel, received)
-    await until(() => lost.length > 0 && outcome !== null, 'what waited was given up')
+    await until(() => lost.length > 0 && outcome !== null, 'the pending message is discarded')
     expect(lost).toEqual([2])
     expect(outcome).toMatchObject({ code: 'UNAVAILABLE' })
     a.peers.send(b.id, channel, number(4))

@@ -19,7 +19,7 @@ export const INCARNATION_MAX = 2 ** 47
 
 export type HostState = 'alive' | 'suspect' | 'dead' | 'left'
 
-/** The state for operators. The protocol treats a cleanly stopped host as dead, but it has not failed. */
+/** The state for operators. The protocol treats a cleanly stopped node as dead, but it has not failed. */
 export function shownState({ state, stopped }: { state: HostState; stopped?: boolean }): HostState | 'stopped' {
   return state === 'dead' && stopped === true ? 'stopped' : state
 }
@@ -42,7 +42,7 @@ export interface HostView extends HostRecord {
   readonly state: HostState
   /** The incarnation that `state` refers to. Higher than the record's if we missed an update of the record. */
   readonly stateIncarnation: number
-  /** Set if the state is `dead` because the host announced a clean stop, not because it failed. */
+  /** Set if the state is `dead` because the node announced a clean stop, not because it failed. */
   readonly stopped?: true
 }
 

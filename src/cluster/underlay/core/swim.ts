@@ -297,7 +297,7 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // A state message cannot say why a host is dead, so its own announcement is repeated.
+      // A state message cannot say why a node is dead, so its own announcement is repeated.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages

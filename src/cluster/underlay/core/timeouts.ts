@@ -27,7 +27,7 @@ export function suspicionRange(hosts: number, options: SwimOptions): SuspicionRa
  * Time left before a suspect is declared dead, in milliseconds; negative once overdue. The timeout falls from max to
  * min with the logarithm of the confirmations: `max - (max - min) * log(c + 1) / log(k + 1)`.
  * Source: Dadgar et al., "Lifeguard", arXiv:1707.00788, IV-B.
- * @param confirmations independent hosts that agree with the first, >= 0
+ * @param confirmations independent nodes that agree with the first, >= 0
  */
 export function remainingSuspicionMs(confirmations: number, elapsedMs: number, range: SuspicionRange): number {
   if (range.confirmations < 1) return range.minMs - elapsedMs

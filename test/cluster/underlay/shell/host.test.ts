@@ -46,10 +46,10 @@ describe.concurrent('secrets', () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: i === 0 ? ['right'] : secrets })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
-      const [member, stranger] = cluster.hosts
+      const [member, outsider] = cluster.hosts
       const refused = () => member!.metric('flockmq_cluster_packets_refused_total', { reason }) ?? 0
       await until(() => refused() > 2, 'packets are refused')
-      expect(stranger!.node.cluster).toBeNull()
+      expect(outsider!.node.cluster).toBeNull()
       expect(member!.node.members()).toEqual([])
       expect(member!.lines.filter((said) => said.includes(line))).toHaveLength(1)
     })
@@ -92,10 +92,10 @@ describe.concurrent('refused nodes and configurations', () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), clusterName: `name-${i}` })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
-      const [member, stranger] = cluster.hosts
+      const [member, outsider] = cluster.hosts
       const refused = () => member!.metric('flockmq_cluster_packets_refused_total', { reason: 'foreign-name' }) ?? 0
       await until(() => refused() > 1, 'packets are refused')
-      expect(stranger!.node.cluster).toBeNull()
+      expect(outsider!.node.cluster).toBeNull()
       expect(member!.lines.join('\n')).toContain('they come from a cluster with another cluster.name')
     })
   })
@@ -347,26 +347,26 @@ describe.concurrent('disk', () => {
   })
 
   test('a founder that cannot persist its cluster id stops without announcing it', async () => {
-    const stranger = await listen()
+    const outsider = await listen()
     await using(
       RealCluster.of(1, (ports) => ({ seeds: ports.map(at) })),
       async ({ hosts: [founder] }) => {
         await founder!.start()
         rmSync(dirname(founder!.statePath), { recursive: true, force: true })
         // A founder sends the new cluster id to every node that it has seen, so let it see one.
-        const hello = helloOf(stranger.address)
+        const hello = helloOf(outsider.address)
         await until(() => {
-          stranger.socket.send(hello, founder!.options.port!, '127.0.0.1')
+          outsider.socket.send(hello, founder!.options.port!, '127.0.0.1')
           return founder!.fatal.length > 0
         }, 'the founder ends')
         founder!.up = false
         expect(founder!.fatal[0]!.message).toContain('Cannot write')
-        await stranger.settled()
-        expect(stranger.heard.length).toBeGreaterThan(0)
-        expect(stranger.heard.map(({ clusterId }) => clusterId)).toEqual(stranger.heard.map(() => ''))
+        await outsider.settled()
+        expect(outsider.heard.length).toBeGreaterThan(0)
+        expect(outsider.heard.map(({ clusterId }) => clusterId)).toEqual(outsider.heard.map(() => ''))
       },
     )
-    stranger.socket.close()
+    outsider.socket.close()
   })
 
   test('a node that never joined a cluster may change its cluster name', async () => {
