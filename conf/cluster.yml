@@ -176,17 +176,18 @@ mqtt:
     #turnMsMax: 5
   # Detection of clients that reconnect too often.
   flapping:
-    # Shuts out a client for a while that loses its connection again and again, such as two with one id.
+    # Temporarily bans a client id that keeps losing its connection, as when two clients share one id.
     #enabled: false
-    # Abrupt ends of connections of one client id within the window that lead to the ban. (an integer from 2
-    # to 10000)
+    # Number of abnormal disconnects of one client id within the window that triggers a ban. (an integer from
+    # 2 to 10000)
     #disconnectsMax: 15
-    # The time over which they are counted. (an integer from 1 to 86400 seconds)
+    # Length of the window in which abnormal disconnects are counted. (an integer from 1 to 86400 seconds)
     #windowSeconds: 60
-    # How long the client is shut out (MQTT 5 reason 0x8A). (an integer from 1 to 86400 seconds)
+    # Duration of a ban. Banned MQTT 5 clients are refused with reason code 0x8A. (an integer from 1 to 86400
+    # seconds)
     #banSeconds: 300
-    # Clients that are watched at a time; the one whose last abrupt end is longest ago is forgotten first. (an
-    # integer from 100 to 10000000)
+    # Maximum number of tracked clients. The one whose last abnormal disconnect is oldest is evicted first.
+    # (an integer from 100 to 10000000)
     #clientsMax: 100000
   # Moves connections from overloaded nodes to others. `flockmq rebalance` starts it manually.
   rebalance:
@@ -275,74 +276,76 @@ plugins:
     #acl:
   # Options of `auth: 'jwt'`: clients authenticate with JSON Web Tokens.
   authJwt:
-    # URL of the key set (JWKS) of whoever signs the tokens. If unset: keys come from keyFile or secret.
+    # URL of the token issuer's key set (JWKS). If unset: keys come from keyFile or secret.
     #jwks:
-    # File of public keys or certificates (PEM) or of a key set (JSON); read again when it changes. If unset:
-    # keys come from jwks or secret.
+    # File with public keys or certificates (PEM), or with a key set (JSON). It is reloaded when it changes.
+    # If unset: keys come from jwks or secret.
     #keyFile:
-    # What signer and broker share, at least 32 bytes; for the algorithms HS256, HS384 and HS512. If unset:
-    # keys come from jwks or keyFile.
+    # Shared secret of at least 32 bytes, for the algorithms HS256, HS384 and HS512. If unset: keys come from
+    # jwks or keyFile.
     #secret:
     # File to read `secret` from at start-up.
     #secretFile:
-    # Signatures that are taken. (a list of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512,
+    # Accepted signature algorithms. (a list of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512,
     # EdDSA, HS256, HS384, HS512)
     #algorithms: [ RS256, ES256, EdDSA ]
-    # Who may have made the token (iss); an empty list takes any.
+    # Accepted issuers (iss claim). An empty list accepts any.
     #issuer: []
-    # For whom it must be made (aud), one of them; an empty list also takes tokens made for other services.
+    # Accepted audiences (aud claim). An empty list also accepts tokens issued for other services.
     #audience: []
-    # How far the signer's clock may be off. (an integer from 0 to 300 seconds)
+    # Tolerated clock skew between the token issuer and the broker. (an integer from 0 to 300 seconds)
     #clockToleranceSeconds: 5
-    # Refuses tokens that never expire (without exp). A connection ends when its token does.
+    # Refuses tokens without an exp claim. A connection is closed when its token expires.
     #expiryRequired: true
-    # The field of CONNECT that holds the token. (one of password, username)
+    # The CONNECT field that contains the token. (one of password, username)
     #tokenFrom: password
-    # Name of the MQTT 5 authentication method whose data is a token; with it a client renews its token.
+    # Name of the MQTT 5 authentication method that carries a token. Clients use it to renew their token.
     #method: jwt
-    # Claim with the tenant. If unset: clients belong to the tenant `default`.
+    # Claim that contains the tenant. If unset: clients belong to the tenant `default`.
     #tenantClaim:
-    # Claim with the name of the user; a.b is b inside of a.
+    # Claim that contains the user name. Write a.b for a nested claim.
     #userClaim: sub
-    # Claim that must be the client id. If unset: a token is good for any client id.
+    # Claim that must equal the client id. If unset: a token is valid for any client id.
     #clientIdClaim:
-    # Claims that are kept as attributes of the client.
+    # Claims that are copied to the attributes of the client.
     #attributeClaims: []
-    # Claim with permissions by topic pattern; a token without it permits nothing. If unset: who has a token
-    # may do everything in the own tenant.
+    # Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing. If
+    # unset: a valid token allows everything within its tenant.
     #permissionsClaim:
-    # Age at which the key set is fetched again, while the old one is used; an unknown key id fetches it at
-    # once. (an integer from 10 to 86400 seconds)
+    # Interval at which the key set is refreshed in the background. An unknown key id triggers an immediate
+    # fetch. (an integer from 10 to 86400 seconds)
     #refreshSeconds: 300
-    # Age at which a key set that could not be fetched again is trusted no more. (an integer from 10 to
-    # 2592000 seconds)
+    # Maximum age of a key set that cannot be refreshed. After that, logins fail until a fetch succeeds. (an
+    # integer from 10 to 2592000 seconds)
     #staleSecondsMax: 86400
   # Options of `auth: 'http'`: an external HTTP service authenticates and authorizes clients.
   authHttp:
-    # Asked once for each CONNECT, by POST with JSON: who is it, and what may it do? If unset: nobody can log
-    # in.
+    # Authentication webhook URL. It gets a JSON POST for each CONNECT, and returns the identity and
+    # permissions. If unset: required with plugins.auth: http.
     #url:
-    # Asked for each topic and filter of clients whose answer held no permissions. If unset: the answer to the
-    # CONNECT says all.
+    # Authorization webhook URL. It is called for each topic and filter if the CONNECT response had no
+    # permissions. If unset: the CONNECT response must contain the permissions.
     #checkUrl:
-    # Headers of every call, such as 'Authorization: Bearer ...'.
+    # Headers sent with every request, such as 'Authorization: Bearer ...'.
     #headers: []
     # File to read `headers` from at start-up, one item per line.
     #headersFile:
-    # Calls at a time to each URL; the others wait, within plugins.deadlineMs. (an integer from 1 to 10000)
+    # Maximum concurrent requests to each URL. Further requests wait, for at most plugins.deadlineMs. (an
+    # integer from 1 to 10000)
     #callsMax: 50
-    # How long a check that allowed something holds; what is withdrawn ends within this time. (an integer from
-    # 2 to 86400 seconds)
+    # How long an allow decision from checkUrl is cached. A revoked permission takes effect within this time.
+    # (an integer from 2 to 86400 seconds)
     #allowedSeconds: 60
-    # How long a check that denied something holds. (an integer from 1 to 86400 seconds)
+    # How long a deny decision from checkUrl is cached. (an integer from 1 to 86400 seconds)
     #deniedSeconds: 5
-    # Answers that are remembered, of clients and of checks; the least recently used one is forgotten first.
-    # (an integer from 100 to 10000000)
+    # Maximum entries in each cache of webhook responses. The least recently used entry is evicted first. (an
+    # integer from 100 to 10000000)
     #rememberedMax: 100000
-    # Without an answer 'refuse' refuses; 'remember' takes the last one to the same question, for one with the
-    # same password. (one of refuse, remember)
+    # What to do while the webhook is down: 'refuse' the request, or 'remember' and reuse the last response to
+    # the same request with the same password. (one of refuse, remember)
     #whenDown: refuse
-    # How old such an answer may be with 'remember'. (an integer from 1 to 2592000 seconds)
+    # Maximum age of a cached response that is reused under whenDown: remember. (an integer from 1 to 2592000
+    # seconds)
     #rememberSeconds: 86400
   # Event plugin modules, which receive events such as connects, dropped messages and denials.
   #events: []
@@ -350,32 +353,34 @@ plugins:
   sinks:
     # One key for each sink, such as:
     # name:
-    #   # Whether they are sent by HTTP, published as messages, or written to the log. (one of webhook, topic, log)
+    #   # Where events go: to an HTTP webhook, to MQTT topics, or to the log. (one of webhook, topic, log)
     #   type: webhook
-    #   # Which events, such as client.* or message.dropped; * is any text.
+    #   # Event types to send, such as client.* or message.dropped. * matches any text.
     #   types: [ client.connected, client.disconnected, client.refused ]
-    #   # Of which tenants, such as acme-*; an empty list: all.
+    #   # Tenants to include, such as acme-*. An empty list includes all.
     #   tenants: []
-    #   # Of which client ids, such as sensor-*; an empty list: all.
+    #   # Client ids to include, such as sensor-*. An empty list includes all.
     #   clients: []
-    #   # Where a webhook gets them, by POST with JSON, many at a time. If unset: needed with type webhook.
+    #   # URL to which a webhook sink posts batches of events as JSON. If unset: required with type webhook.
     #   url:
-    #   # Headers of a webhook's calls, such as 'Authorization: Bearer ...'.
+    #   # Headers sent with every webhook request, such as 'Authorization: Bearer ...'.
     #   headers: []
     #   # File to read `headers` from at start-up, one item per line.
     #   headersFile:
-    #   # Events in one call of a webhook. (an integer from 1 to 10000)
+    #   # Maximum events in one webhook request. (an integer from 1 to 10000)
     #   batchMax: 500
-    #   # How long an event may wait for others to come with it. (an integer from 0 to 60000 ms)
+    #   # Maximum time that an event waits for its webhook batch to fill. (an integer from 0 to 60000 ms)
     #   delayMs: 1000
-    #   # Events that wait while a webhook does not answer; more are lost, and counted. (an integer from 1 to
-    #   # 1000000)
+    #   # Maximum events queued while the webhook is unavailable. Further events are dropped and counted. (an
+    #   # integer from 1 to 1000000)
     #   waitingMax: 10000
-    #   # First levels of the topics, closed to clients: client.connected goes to $events/client/connected.
+    #   # Topic prefix of a topic sink: client.connected goes to $events/client/connected. Clients cannot publish
+    #   # under it.
     #   topic: $events
-    #   # Tenant whose clients get the messages. If unset: each event goes to its own tenant.
+    #   # Tenant in which a topic sink publishes the events. If unset: each event is published in its own tenant.
     #   tenant:
-    #   # Events that are published or written; more are lost, and counted. (an integer from 1 to 100000 per second)
+    #   # Maximum event rate of a topic or log sink. Further events are dropped and counted. (an integer from 1 to
+    #   # 100000 per second)
     #   perSecondMax: 1000
   # Module that provides tenant settings. If unset: tenant settings come from the configuration and the API.
   #settings:
@@ -423,9 +428,9 @@ tenants:
     #mqtt311Enabled: true
     # Accepts MQTT 5.0 clients.
     #mqtt5Enabled: true
-    # Highest QoS of a PUBLISH, and the highest that a subscription is granted. (one of 0, 1, 2)
+    # Highest QoS that clients may publish with, and that subscriptions are granted. (one of 0, 1, 2)
     #maximumQos: 2
-    # Keeps retained messages.
+    # Allows retained messages.
     #retainEnabled: true
     # Allows + and # in topic filters.
     #wildcardSubscriptionEnabled: true
@@ -433,162 +438,168 @@ tenants:
     #subscriptionIdentifierEnabled: true
     # Allows shared subscriptions ($share and $oshare).
     #sharedSubscriptionEnabled: true
-    # Levels of a topic or filter; bounds the depth of the tree of filters, far above what names need. (an
-    # integer from 1 to 1000)
+    # Maximum levels in a topic or filter. This limits the depth of the subscription tree. (an integer from 1
+    # to 1000)
     #topicLevelsMax: 128
-    # Length of one level of a topic or filter; by default only the protocol bounds it. (bytes from 1 to
+    # Maximum length of one level of a topic or filter. The default is the protocol limit. (bytes from 1 to
     # 65535)
     #topicLevelBytesMax: 65535
-    # Length of a topic or filter; by default only the protocol bounds it. (bytes from 1 to 65535)
+    # Maximum length of a topic or filter. The default is the protocol limit. (bytes from 1 to 65535)
     #topicBytesMax: 65535
-    # Refuses a payload that claims to be UTF-8 and is not; costs nothing where a message makes no claim.
+    # Refuses a payload that is not valid UTF-8 although its Payload Format Indicator says so. Other messages
+    # are not checked.
     #payloadFormatValidation: true
     # Refuses control characters and Unicode non-characters in topics, filters, client ids and user names
     # (MQTT 5.0 5.4.9).
     #rejectControlCharacters: false
-    # Topic aliases per connection and direction; each keeps a topic in memory; 0 = none. (an integer from 0
-    # to 65535)
+    # Maximum topic aliases per connection and direction. Each keeps a topic in memory; 0 = no aliases. (an
+    # integer from 0 to 65535)
     #topicAliasMax: 16
-    # Largest packet taken from a client; the bound of the node counts too, the smaller one is announced.
-    # (bytes from 1KiB to 16MiB)
+    # Maximum size of a packet from a client. The node has its own limit, and the smaller one applies. (bytes
+    # from 1KiB to 16MiB)
     #packetBytesMax: 1MiB
-    # QoS 1 and 2 messages of a client that may await their acknowledgement; fills a link of 5 ms at 25,000
-    # messages a second. (an integer from 1 to 65535)
+    # Maximum unacknowledged QoS 1 and 2 messages from a client. The default allows 25,000 messages per second
+    # at a 5 ms round trip. (an integer from 1 to 65535)
     #receiveMaximum: 128
-    # QoS 1 and 2 messages to a client that may await their acknowledgement; its own receive maximum counts
-    # too, which a 3.x client cannot name. (an integer from 1 to 65535)
+    # Maximum unacknowledged QoS 1 and 2 messages sent to a client. An MQTT 5 client can lower it with its own
+    # Receive Maximum. (an integer from 1 to 65535)
     #sendMaximum: 65535
-    # Publishes of one client, and as many at once after a quiet second; 0 = no limit. (an integer from 0 to
-    # 1000000 per second)
+    # Maximum publish rate of one client, with bursts of up to one second of messages; 0 = no limit. (an
+    # integer from 0 to 1000000 per second)
     #publishesPerSecondMax: 0
-    # What a client above that rate gets: it is read more slowly, or an MQTT 5 one is disconnected (0x96). 3.x
-    # clients cannot be told, and are always delayed. (one of delay, disconnect)
+    # What happens above publishesPerSecondMax: reads from the client are delayed, or it is disconnected
+    # (0x96). MQTT 3.x clients are always delayed. (one of delay, disconnect)
     #publishRatePolicy: delay
-    # Bytes read from one client, which is read more slowly above it; 0 = no limit. (bytes per second from 0
-    # to 1GiB)
+    # Maximum rate at which bytes are read from one client. Above it, reads are delayed; 0 = no limit. (bytes
+    # per second from 0 to 1GiB)
     #readBytesPerSecondMax: 0
-    # Bytes written to one client, which counts as a slow one above it; 0 = no limit. (bytes per second from 0
-    # to 1GiB)
+    # Maximum rate at which bytes are written to one client. Above it, the client is treated as a slow
+    # consumer; 0 = no limit. (bytes per second from 0 to 1GiB)
     #writtenBytesPerSecondMax: 0
-    # Filters in one SUBSCRIBE; home automation sends up to 500. (an integer from 1 to 65535)
+    # Maximum topic filters in one SUBSCRIBE. Home automation clients send up to 500. (an integer from 1 to
+    # 65535)
     #filtersPerSubscribeMax: 1000
-    # Subscriptions of one session; bounds the memory that one client can take. (an integer from 1 to 1000000)
-    #filtersPerSessionMax: 20000
-    # Bytes of the filters of one session, which nodes keep in memory: 20,000 filters of 200 bytes. (bytes
-    # from 64KiB to 1GiB)
-    #filterBytesPerSessionMax: 4MiB
-    # Shortest keep-alive of MQTT 5 clients: one with a shorter one is told to use this, none (0) stays none;
-    # 0 = as the client says. (an integer from 0 to 65535 seconds)
-    #keepAliveSecondsMin: 0
-    # Longest keep-alive of MQTT 5 clients: one with a longer one or none is told to use this; 0 = as the
-    # client says. (an integer from 0 to 65535 seconds)
-    #keepAliveSecondsMax: 0
-    # Keep-alive that MQTT 5 clients are told to use instead of their own; 0 = the client's own. (an integer
-    # from 0 to 65535 seconds)
-    #serverKeepAliveSeconds: 0
-    # Publishes wills of clients whose connections a node ends because it stops or sends them elsewhere, as
-    # MQTT says; false: they are expected back, and their wills are withdrawn.
-    #willOnShutdown: true
-    # Payload of a will; by default only the protocol bounds it. (bytes from 0 to 65535)
-    #willBytesMax: 65535
-    # Treats every session as one that ends with its connection.
-    #forceTransient: false
-    # Life of a session whose client asks for a shorter one; one that ends with its connection stays so. The
-    # longest life counts more. (an integer from 0 to 4294967295 seconds)
-    #sessionExpirySecondsMin: 0
-    # Life of a session without connection, and the one of 3.x sessions with clean session 0: a device may be
-    # away for a week; 4294967295 = for ever. (an integer from 0 to 4294967295 seconds)
-    #sessionExpirySecondsMax: 604800
-    # Retained messages that a subscription is sent at first; 0 = all that match. (an integer from 0 to
-    # 100000000)
-    #retainMatchMax: 0
-    # Messages waiting for one session: three hours of one a second. (an integer from 1 to 10000000)
-    #queueMessagesMax: 10000
-    # Bytes waiting for one session; holds every queue of messages up to 6 KiB each. (bytes from 64KiB to
-    # 64GiB)
-    #queueBytesMax: 64MiB
-    # What a full queue gives up; who comes back late mostly wants the latest. Never a message in flight. (one
-    # of oldest, newest)
-    #queueDropPolicy: oldest
-    # Keeps QoS 0 messages for a session without connection too.
-    #queueQos0: false
-    # Connections of the tenant at a time, on all nodes together; the default is a cluster's whole capacity.
-    # (an integer from 0 to 10000000)
-    #connectionsMax: 1000000
-    # Topics with a retained message. (an integer from 0 to 100000000)
-    #retainTopicsMax: 2000000
-    # Bytes of all retained messages, topics included. (bytes from 0 to 1024GiB)
-    #retainBytesMax: 1GiB
-    # Queues of sessions that one message may go to; above, it goes to nobody and its publisher is told
-    # (0x97), or with QoS 0 just to no queue; 0 = any number. (an integer from 0 to 10000000)
-    #queueFanoutMax: 0
-    # The same by bytes: the payload times the queues; 0 = any number. (bytes from 0 to 1024GiB)
-    #queueFanoutBytesMax: 0
-    # Shared groups that one message may go to; above, as with queues; 0 = any number. (an integer from 0 to
+    # Maximum subscriptions per session. This limits the memory that one client can use. (an integer from 1 to
     # 1000000)
+    #filtersPerSessionMax: 20000
+    # Maximum total size of the topic filters of one session, which are kept in memory. The default fits
+    # 20,000 filters of 200 bytes. (bytes from 64KiB to 1GiB)
+    #filterBytesPerSessionMax: 4MiB
+    # Minimum keep-alive for MQTT 5 clients. A shorter one is raised to this value, but a disabled keep-alive
+    # stays disabled; 0 = no minimum. (an integer from 0 to 65535 seconds)
+    #keepAliveSecondsMin: 0
+    # Maximum keep-alive for MQTT 5 clients. A longer or disabled keep-alive is replaced by this value; 0 = no
+    # maximum. (an integer from 0 to 65535 seconds)
+    #keepAliveSecondsMax: 0
+    # Keep-alive that all MQTT 5 clients must use (Server Keep Alive); 0 = each client chooses its own. (an
+    # integer from 0 to 65535 seconds)
+    #serverKeepAliveSeconds: 0
+    # Publishes the wills of clients that a node disconnects because it shuts down or redirects them, as MQTT
+    # specifies. If false, those wills are discarded.
+    #willOnShutdown: true
+    # Maximum size of a will payload. The default is the protocol limit. (bytes from 0 to 65535)
+    #willBytesMax: 65535
+    # Ends every session when its connection closes, even if the client requests a persistent one.
+    #forceTransient: false
+    # Minimum session expiry interval. A shorter one is raised to this value, but an interval of 0 stays 0.
+    # sessionExpirySecondsMax takes precedence. (an integer from 0 to 4294967295 seconds)
+    #sessionExpirySecondsMin: 0
+    # Maximum session expiry interval, and the interval of persistent MQTT 3.x sessions. The default is one
+    # week; 4294967295 = never expire. (an integer from 0 to 4294967295 seconds)
+    #sessionExpirySecondsMax: 604800
+    # Maximum retained messages sent for a new subscription; 0 = no limit. (an integer from 0 to 100000000)
+    #retainMatchMax: 0
+    # Maximum messages queued for one session. The default holds almost three hours at one message per second.
+    # (an integer from 1 to 10000000)
+    #queueMessagesMax: 10000
+    # Maximum bytes queued for one session. The default fits a full queue of 6 KiB messages. (bytes from 64KiB
+    # to 64GiB)
+    #queueBytesMax: 64MiB
+    # Which messages a full queue drops. Messages in flight are never dropped. (one of oldest, newest)
+    #queueDropPolicy: oldest
+    # Also queues QoS 0 messages for offline sessions.
+    #queueQos0: false
+    # Maximum concurrent connections of the tenant across all nodes; 0 = none are accepted. (an integer from 0
+    # to 10000000)
+    #connectionsMax: 1000000
+    # Maximum topics with a retained message. (an integer from 0 to 100000000)
+    #retainTopicsMax: 2000000
+    # Maximum total size of retained messages, including their topics. (bytes from 0 to 1024GiB)
+    #retainBytesMax: 1GiB
+    # Maximum session queues that one message may fan out to. Above it, a QoS 1 or 2 message is rejected
+    # (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 10000000)
+    #queueFanoutMax: 0
+    # Like queueFanoutMax, but limits the payload size times the number of queues; 0 = no limit. (bytes from 0
+    # to 1024GiB)
+    #queueFanoutBytesMax: 0
+    # Like queueFanoutMax, but limits the shared subscriptions that one message may fan out to; 0 = no limit.
+    # (an integer from 0 to 1000000)
     #groupFanoutMax: 0
-    # Persistent sessions in one shared group, whose list is written with each message; 0 = any number. (an
-    # integer from 0 to 100000)
+    # Maximum persistent sessions in one shared subscription. The member list is written with each message; 0
+    # = no limit. (an integer from 0 to 100000)
     #groupMembersMax: 1000
-    # How long a client in an ordered group ($oshare) may acknowledge nothing of what it has; then others get
-    # that, and what its publishers send, until it acknowledges something; 0 = any time. (an integer from 0 to
-    # 86400 seconds)
+    # How long a member of an ordered shared subscription ($oshare) may go without acknowledging anything. Its
+    # pending messages and its publishers then move to other members, until it acknowledges again; 0 = no
+    # limit. (an integer from 0 to 86400 seconds)
     #groupSilenceSecondsMax: 60
-    # Who of a shared group gets a message: clients on its publisher's node as long as they have room, the
-    # shortest way (local), or those of all nodes alike (even). (one of local, even)
+    # How a shared subscription picks a member: 'local' prefers members on the publisher's node while they
+    # have capacity, and 'even' treats all nodes alike. (one of local, even)
     #groupStrategy: local
-    # When a publisher of QoS 1 or 2 is answered: when its message is on the disks of a majority
-    # (quorum-sync), when a majority has it in memory, so that it outlives one node and no power cut
-    # (quorum-mem), or as soon as it is handed over (none). (one of quorum-sync, quorum-mem, none)
+    # When a QoS 1 or 2 publish is acknowledged: 'quorum-sync' once a majority of replicas has it on disk;
+    # 'quorum-mem' once a majority has it in memory, which survives a node failure but not a power cut; 'none'
+    # without waiting for replication. (one of quorum-sync, quorum-mem, none)
     #durability: quorum-sync
-    # Bytes held in memory for clients: not sent yet, or not handled yet; 0 = no limit. (bytes from 0 to
-    # 1048576GiB)
+    # Maximum memory used for data that is not yet sent to clients or not yet processed; 0 = no limit. (bytes
+    # from 0 to 1048576GiB)
     #sessionMemoryBytesMax: 0
-    # Sessions that outlive their connection; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
     #persistentSessionsMax: 0
-    # Bytes waiting for persistent sessions; 0 = no limit. (bytes from 0 to 1048576GiB)
+    # Maximum bytes queued for persistent sessions; 0 = no limit. (bytes from 0 to 1048576GiB)
     #persistentSessionBytesMax: 0
-    # Subscriptions that end with their connection; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum subscriptions of transient sessions, which end with their connection; 0 = no limit. (an integer
+    # from 0 to 1000000000)
     #transientSubscriptionsMax: 0
-    # Subscriptions of persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum subscriptions of persistent sessions; 0 = no limit. (an integer from 0 to 1000000000)
     #persistentSubscriptionsMax: 0
-    # Members of shared subscriptions; 0 = no limit. (an integer from 0 to 1000000000)
+    # Maximum members of all shared subscriptions; 0 = no limit. (an integer from 0 to 1000000000)
     #sharedSubscriptionsMax: 0
-    # CONNECTs accepted; 0 = no limit. (an integer from 0 to 1000000000 per second)
+    # Maximum rate of accepted connections; 0 = no limit. (an integer from 0 to 1000000000 per second)
     #connectsPerSecondMax: 0
-    # Bytes taken from clients, which are read more slowly above it; 0 = no limit. (bytes per second from 0 to
-    # 1024GiB)
-    #inboundBytesPerSecondMax: 0
-    # Messages taken from clients, which are read more slowly above it; 0 = no limit. (an integer from 0 to
-    # 1000000000 per second)
-    #inboundMessagesPerSecondMax: 0
-    # Filters subscribed to by transient sessions; 0 = no limit. (an integer from 0 to 1000000000 per second)
-    #transientSubscribesPerSecondMax: 0
-    # Filters subscribed to by persistent sessions; 0 = no limit. (an integer from 0 to 1000000000 per second)
-    #persistentSubscribesPerSecondMax: 0
-    # Filters given up by transient sessions; above it they wait; 0 = no limit. (an integer from 0 to
-    # 1000000000 per second)
-    #transientUnsubscribesPerSecondMax: 0
-    # Filters given up by persistent sessions; above it they wait; 0 = no limit. (an integer from 0 to
-    # 1000000000 per second)
-    #persistentUnsubscribesPerSecondMax: 0
-    # Bytes sent on to transient subscribers; the rest is dropped; 0 = no limit. (bytes per second from 0 to
-    # 1024GiB)
-    #transientFanoutBytesPerSecondMax: 0
-    # Bytes put into queues of sessions; above it publishers wait; 0 = no limit. (bytes per second from 0 to
-    # 1024GiB)
-    #persistentFanoutBytesPerSecondMax: 0
-    # Retained messages set; above it publishers wait; 0 = no limit. (an integer from 0 to 1000000000 per
-    # second)
-    #retainSetsPerSecondMax: 0
-    # Bytes of retained messages set; above it publishers wait; 0 = no limit. (bytes per second from 0 to
-    # 1024GiB)
-    #retainSetBytesPerSecondMax: 0
-    # Retained messages sent to new subscribers; above it they wait; 0 = no limit. (an integer from 0 to
-    # 1000000000 per second)
-    #retainMatchesPerSecondMax: 0
-    # Bytes of retained messages sent to new subscribers; above it they wait; 0 = no limit. (bytes per second
+    # Maximum rate of bytes published by clients. Above it, reads are delayed; 0 = no limit. (bytes per second
     # from 0 to 1024GiB)
+    #inboundBytesPerSecondMax: 0
+    # Maximum rate of messages published by clients. Above it, reads are delayed; 0 = no limit. (an integer
+    # from 0 to 1000000000 per second)
+    #inboundMessagesPerSecondMax: 0
+    # Maximum rate of new subscriptions by transient sessions; 0 = no limit. (an integer from 0 to 1000000000
+    # per second)
+    #transientSubscribesPerSecondMax: 0
+    # Maximum rate of new subscriptions by persistent sessions; 0 = no limit. (an integer from 0 to 1000000000
+    # per second)
+    #persistentSubscribesPerSecondMax: 0
+    # Maximum rate of unsubscribes by transient sessions. Above it, they wait; 0 = no limit. (an integer from
+    # 0 to 1000000000 per second)
+    #transientUnsubscribesPerSecondMax: 0
+    # Maximum rate of unsubscribes by persistent sessions. Above it, they wait; 0 = no limit. (an integer from
+    # 0 to 1000000000 per second)
+    #persistentUnsubscribesPerSecondMax: 0
+    # Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped; 0 = no limit.
+    # (bytes per second from 0 to 1024GiB)
+    #transientFanoutBytesPerSecondMax: 0
+    # Maximum rate of bytes queued for persistent sessions. Above it, publishers wait; 0 = no limit. (bytes
+    # per second from 0 to 1024GiB)
+    #persistentFanoutBytesPerSecondMax: 0
+    # Maximum rate of retained messages stored. Above it, publishers wait; 0 = no limit. (an integer from 0 to
+    # 1000000000 per second)
+    #retainSetsPerSecondMax: 0
+    # Maximum rate of retained message bytes stored. Above it, publishers wait; 0 = no limit. (bytes per
+    # second from 0 to 1024GiB)
+    #retainSetBytesPerSecondMax: 0
+    # Maximum rate of retained messages sent to new subscribers. Above it, they wait; 0 = no limit. (an
+    # integer from 0 to 1000000000 per second)
+    #retainMatchesPerSecondMax: 0
+    # Maximum rate of retained message bytes sent to new subscribers. Above it, they wait; 0 = no limit.
+    # (bytes per second from 0 to 1024GiB)
     #retainMatchBytesPerSecondMax: 0
 
 # Logging, to standard output.

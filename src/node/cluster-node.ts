@@ -6,7 +6,7 @@ import type { HostId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { Roster } from '../cluster/member-list.ts'
-import { identityOf, metadataOf, rpcAddressOf } from '../cluster/member-metadata.ts'
+import { hasStopped, identityOf, metadataOf, rpcAddressOf } from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
@@ -114,7 +114,15 @@ export class ClusterNode {
       // Open the RPC port before gossip announces this node. The incarnation increases with every start, regardless of
       // the clock.
       await underlay.start(async (incarnation) => {
-        const rpc = await openRpc(config, { node: context.hostId, incarnation, clock, clusterClock, random, log })
+        const rpc = await openRpc(config, {
+          node: context.hostId,
+          incarnation,
+          clock,
+          clusterClock,
+          random,
+          log,
+          hasStopped: (peer) => hasStopped(underlay, peer),
+        })
         opened = { rpc, incarnation }
         return metadataOf({ ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
       })

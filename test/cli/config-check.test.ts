@@ -63,7 +63,7 @@ plugins:
       /mqtt\.listeners\.local\.path: .*there is no such directory/,
       /api\.tls\.key: /,
       /rpc\.tls\.ca: /,
-      /plugins\.authFile\.path: .*line 1: the password of user "carol" is no hash/,
+      /plugins\.authFile\.path: .*line 1: the password of user "carol" is not a supported hash/,
       /plugins\.authFile\.acl: .*mosquitto ACL/,
       /plugins\.events: .*none\.mjs/,
       /plugins\.throttle: .*hasResource/,
@@ -75,7 +75,7 @@ plugins:
 
 test('config check parses JWT keys, unless told to skip files', async () => {
   const yaml = `plugins: { auth: jwt, authJwt: { keyFile: ${server.key} } }`
-  expect(await check(yaml)).toMatchObject({ code: 2, stderr: expect.stringContaining('it holds a private key') })
+  expect(await check(yaml)).toMatchObject({ code: 2, stderr: expect.stringContaining('it contains a private key') })
   expect(await check(yaml, '--no-files')).toMatchObject({ code: 0, stderr: '' })
 })
 

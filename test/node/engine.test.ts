@@ -49,7 +49,7 @@ test('a new directory falls back to LMDB with a warning if RocksDB has no binary
   expect(await use(folder, 'auto')).toEqual({ kind: LmdbEngine, warnings: [] })
   await expect(use(newFolder(), 'rocksdb')).rejects.toMatchObject({
     code: 'STORAGE_FAILED',
-    message: expect.stringContaining('no binary of it for linux-arm64'),
+    message: expect.stringContaining('no prebuilt binary for linux-arm64'),
   })
 })
 

@@ -370,7 +370,7 @@ describe('loading plugins', () => {
       'an unknown event',
       { 'a.mjs': 'export default { types: ["x"], report() {} }' },
       { events: ['./a.mjs'] },
-      'it wants events of type "x"',
+      'unknown event type "x"',
     ],
     [
       'a settings plugin without provide',
