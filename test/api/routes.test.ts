@@ -180,7 +180,7 @@ test('concurrent large bodies are rejected until earlier requests finish', async
   slow.write([...head, '', '"'].join('\r\n'))
   const body = JSON.stringify('x'.repeat(1_000))
   await vi.waitFor(async () => {
-    expect(await refused('/big', { method: 'POST', body })).toMatch(/^503 Too many large requests wait/)
+    expect(await refused('/big', { method: 'POST', body })).toMatch(/^503 Too many large requests are in progress/)
   })
   slow.destroy()
   await vi.waitFor(async () => expect(await ask('/big', { method: 'POST', body })).toMatchObject({ status: 200 }))

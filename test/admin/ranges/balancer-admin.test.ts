@@ -92,7 +92,7 @@ test('a rule is set by compare-and-set, and unsetting restores the configured va
 test.each([
   ['services.inbox.voters', '4', /"services.inbox.voters" is 4 and must be 1, 3, 5, 7 or 9/],
   ['enabled.merge', 'maybe', /"enabled.merge" is "maybe" and must be true or false/],
-  ['enabled.catch-up', 'false', /cannot be switched off/],
+  ['enabled.catch-up', 'false', /cannot be disabled/],
   ['services.inbox.mergeBytes', '536870912', /must not be above half of splitBytes/],
   ['services.moon.voters', '3', /Unknown rule "services.moon.voters"; the rules are enabled.drain, /],
   ['coolDown', '3', /Unknown rule "coolDown"; the rules are .*coolDownMs/],

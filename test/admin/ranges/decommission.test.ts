@@ -181,7 +181,9 @@ test('a container that rejoins as a new node every few seconds does not fill the
 test('an impossible decommission is refused, and a risky one needs --yes', async () => {
   const { departure, view, written } = world()
   view.dead = ['B', 'C']
-  await expect(departure.begin('nA', true)).rejects.toThrow(/Cannot decommission nA: range "inbox-1" has 1 of 3 voters/)
+  await expect(departure.begin('nA', true)).rejects.toThrow(
+    /Cannot decommission nA: range "inbox-1" has no quorum: 1 of 3 voters/,
+  )
   Object.assign(view, { dead: [], hosts: HOSTS.slice(0, 3) })
   await expect(departure.begin('nA', false)).rejects.toThrow(
     /nA is not decommissioned without --yes: range "inbox-1" goes/,
@@ -212,7 +214,7 @@ test('a decommission waits for an election, and is refused if no leader emerges'
   const { departure, view, time } = world()
   view.led = false
   const refusal = await time.resolve(departure.begin('nB', true).catch((error: Error) => error.message))
-  expect(refusal).toBe('Cannot decommission nB: range "inbox-1" has no leader: its replicas cannot change')
+  expect(refusal).toBe('Cannot decommission nB: range "inbox-1" has no leader, so its replicas cannot be changed')
   time.clock.after(1_000, () => {
     view.led = true
   })

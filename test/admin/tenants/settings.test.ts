@@ -61,7 +61,7 @@ describe('settings over HTTP', () => {
     expect(list).toMatchObject({ tenant: 'acme', version: 0 })
     expect(find(list, 'receiveMaximum')).toMatchObject({
       ...{ value: 20, source: 'configured', default: 128, min: 1, max: 65_535, unit: 'count' },
-      sentence: expect.stringContaining('acknowledgement'),
+      sentence: expect.stringContaining('unacknowledged'),
     })
     expect(find(list, 'topicAliasMax')).toMatchObject({ value: 5, source: 'configured-for-all' })
     expect(find(list, 'retainEnabled')).toMatchObject({ value: true, source: 'default', type: 'boolean' })
