@@ -55,7 +55,7 @@ test('a will is reported if it is missing, duplicated, or published after a DISC
   expect(found.map((text) => text.split(',')[0])).toEqual([
     'wills mortal1-1',
     'wills mortal1-2',
-    'wills mortal1-3 fired',
+    'wills mortal1-3 fired after its client had sent DISCONNECT',
   ])
 })
 

@@ -206,7 +206,7 @@ export const BUGS: Record<string, Bug> = {
     seed: 3,
   },
   'a SUBACK is sent before the lease barrier': {
-    plant: MATCH_BUGS['answers wait for nobody']!,
+    plant: MATCH_BUGS['responses do not wait for lease holders']!,
     breaks: /M1/,
     seed: 6,
     // Partitions shorter than a match lease, while the clients subscribe.

@@ -54,7 +54,7 @@ test('an inbox range is split once, near the key that a rule names', async () =>
     ...{ rules: () => ranges.rules(), landscape: () => ranges.keeper.landscape(null), names: new Names(() => []) },
   })
   const cuts: string[] = []
-  it.onWord = (line) => void (line.includes('a rule begins a range') && cuts.push(line))
+  it.onWord = (line) => void (line.includes('splitting at the preSplit key') && cuts.push(line))
   await it.world.resolve(steering.set('services.inbox.preSplit', Buffer.from('acme\0m').toString('hex')))
   await it.world.run(60_000)
   const starts = ranges.store.ranges().flatMap(({ descriptor: { service, start } }) => {
