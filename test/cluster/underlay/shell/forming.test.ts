@@ -21,7 +21,7 @@ describe.concurrent('forming', () => {
         await cluster.start()
         await until(() => cluster.whole, 'one cluster')
         expect(cluster.founders).toEqual([cluster.hosts[0]])
-        expect(cluster.hosts[0]!.lines.join('\n')).toContain('The only seed is this host')
+        expect(cluster.hosts[0]!.lines.join('\n')).toContain('The only seed is this node')
       },
     )
   })
