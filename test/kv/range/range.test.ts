@@ -76,7 +76,7 @@ describe('range', () => {
   test('visible writes are never hidden again', () => {
     const { append, apply, applyAhead } = setup()
     apply([run(0, 1, 1)], [append('a', 'x')])
-    expect(() => applyAhead([run(1, 2, 1)], [append('a', 'y')])).toThrow('hidden')
+    expect(() => applyAhead([run(1, 2, 1)], [append('a', 'y')])).toThrow('must not hide')
   })
 
   test('a replica change is published once it is written, and empty entries only advance the index', () => {

@@ -173,7 +173,10 @@ describe('a group of three', () => {
     world.network.cut(leader, target)
     const handover = cluster.store(leader).transfer('inbox-1', target)
     world.clock.after(300, () => world.network.heal())
-    await expect(world.resolve(handover)).rejects.toMatchObject({ code: 'CONFLICT', message: /did not take over/ })
+    await expect(world.resolve(handover)).rejects.toMatchObject({
+      code: 'CONFLICT',
+      message: expect.stringMatching(/did not take over/),
+    })
     await world.run(1_000)
     expect(cluster.leader('inbox-1')).toBe(leader)
     expect([...observed(leader).keys()]).toEqual(['ka'])
@@ -208,10 +211,16 @@ describe('adding and removing replicas', () => {
     const store = cluster.store('s1')
     const change = (name: string, role: 'voter' | 'learner') =>
       world.resolve(store.change('inbox-1', [{ store: name, role }]))
-    await expect(change('s2', 'voter')).rejects.toMatchObject({ code: 'CONFLICT', message: /make it a learner first/ })
+    await expect(change('s2', 'voter')).rejects.toMatchObject({
+      code: 'CONFLICT',
+      message: expect.stringMatching(/make it a learner first/),
+    })
     world.network.cut('s2', 's1')
     await change('s2', 'learner')
-    await expect(change('s2', 'voter')).rejects.toMatchObject({ code: 'CONFLICT', message: /is unresponsive/ })
+    await expect(change('s2', 'voter')).rejects.toMatchObject({
+      code: 'CONFLICT',
+      message: expect.stringMatching(/is unresponsive/),
+    })
     world.network.heal()
     await world.runUntil(() => store.ranges()[0]!.lag.s2 === 0)
     await change('s2', 'voter')

@@ -51,7 +51,7 @@ describe('response codec', () => {
 
   test('corrupt bytes cause an error', () => {
     for (const bytes of [[1], [1, 1], [1, 1, 99], [1, 1, 5, 1, 0], [1, 0, 0], [1, 200, 1]]) {
-      expect(() => ANSWERS.decode(Uint8Array.from(bytes)), String(bytes)).toThrow(/damaged/)
+      expect(() => ANSWERS.decode(Uint8Array.from(bytes)), String(bytes)).toThrow(/corrupt/)
     }
   })
 })
