@@ -368,7 +368,7 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
   },
   {
     file: 'inbox/store/session.ts',
-    before: "const moment = command.discardWill ? 'disconnected' : 'lost'",
+    before: "const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'",
     after: "const moment = 'lost'",
     caughtBy: 'DISCONNECT with 0x00 discards the will',
   },

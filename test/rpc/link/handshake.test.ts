@@ -70,7 +70,7 @@ function talk(a: Initiator, b: Acceptor, connection = 1, [aMs, bMs] = [0, 0]) {
       said.push(bytes)
       b.step({ type: 'packet', connection, bytes }, 0, bMs)
       const ready = b.ready()
-      clocks.push(...ready.clocks.map(({ aheadMs }) => aheadMs))
+      clocks.push(...ready.clocks.map(({ verdict }) => verdict.aheadMs))
       bodies += ready.bodies.length
       back.push(
         ...ready.writes.filter((write) => write.connection === connection).map(({ bytes }) => Buffer.from(bytes)),
