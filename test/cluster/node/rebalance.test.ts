@@ -97,7 +97,8 @@ test('a node that joins gets clients of the first one, with their sessions', { t
     // Before its maintenance a node is free of clients and leaders, and takes no new ones.
     const drained = await n2.run('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
-    expect(drained.stdout).toMatch(/^n1 has no clients and leads nothing that another node could: stop it$/m)
+    // With two nodes, n1 is the only voter.
+    expect(drained.stdout).toMatch(/^n1 has no clients, but stopping it leaves cluster-1, .* without a quorum/m)
     await eventually(async () => moved().length === 6, 'six have left')
     const takes = async () => {
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }

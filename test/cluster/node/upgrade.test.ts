@@ -114,8 +114,8 @@ test('node after node gets the next version, and back while not all have it; the
     await third.kill('SIGTERM')
     const refused = await third.ends()
     expect(refused.code).toBe(1)
-    expect(refused.stdout).toContain(`cannot do what this cluster relies on: ${FEATURE}; upgrade it`)
-    expect(refused.stdout).not.toContain('disk failed')
+    expect(refused.stderr).toContain(`cannot do what this cluster relies on: ${FEATURE}; upgrade it`)
+    expect(refused.stdout + refused.stderr).not.toContain('disk failed')
     await publish(first, 'without the third')
 
     const got: string[] = []
