@@ -101,18 +101,22 @@ export class ClockSync {
   }
 
   #runRound(): void {
-    const { resolve } = this.#next!
+    if (this.#next === null || this.#isRunning) return
+    const { resolve } = this.#next
     this.#next = null
     const nodes = [...this.nodes].filter((node) => ['open', 'idle'].includes(this.#peers.linkState(node, CLOCK.kind)))
     if (nodes.length === 0) return resolve()
     this.#isRunning = true
     let pending = nodes.length
+    let isFinished = false
+    // Called by the last response and by the timeout. After a pause of the process both can be due.
     const finish = () => {
-      pending = 0
+      if (isFinished) return
+      isFinished = true
       cancel()
       resolve()
       this.#isRunning = false
-      if (this.#next !== null) this.#runRound()
+      this.#runRound()
     }
     const cancel = this.#clock.after(ROUND_MS_MAX, finish)
     const report = this.#report()
