@@ -44,3 +44,14 @@ test('a node without a quorum closes the connection within 5 s of a DISCONNECT, 
   await it.world.run(30_000)
   expect(watcher.got).toEqual(['will'])
 })
+
+test('a DISCONNECT that has arrived but is unread when the session is taken over withdraws the will', async () => {
+  const { it, leader, watcher, client } = await clientWithWill({})
+  // The node does not know that the input waits, as when it handles another socket first.
+  client.line.transport.pause()
+  client.send({ cmd: 'disconnect' })
+  await it.world.run(100)
+  await connected(it, leader, { id: 'c' })
+  await it.world.run(2_000)
+  expect(watcher.got).toEqual([])
+})

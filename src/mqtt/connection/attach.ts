@@ -152,7 +152,7 @@ async function attachSession(
   const { identity, settings } = connection.session
   const willPending = () => pauseForWill(connection, key)
   if (!agreement.cleanStart && front.leftovers.isPending(key)) await front.leftovers.complete(key)
-  const needed = isKept(agreement, connect) || (await hasSession(front, key, agreement, willPending))
+  const needed = isKept(agreement, connect) || (await hasSession(front, key, agreement, askedMs, willPending))
   const cleanStart = agreement.cleanStart || (needed && (await isForeign(front, key, identity!)))
   if (connection.session.state === 'closed') return GONE
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
@@ -238,10 +238,12 @@ async function hasSession(
   front: FrontEnd,
   key: InboxKey,
   { cleanStart }: Agreement,
+  askedMs: number,
   willPending: () => void,
 ): Promise<boolean> {
+  const deadlineMs = cleanStart ? HEAD_MS : Math.max(HEAD_MS, askedMs + READY_MS - front.clock.monotonic())
   try {
-    return (await front.inbox.head(key, HEAD_MS, willPending)) !== null
+    return (await front.inbox.head(key, deadlineMs, willPending)) !== null
   } catch (error) {
     if (!cleanStart) throw error
     front.leftovers.note(key)

@@ -214,9 +214,9 @@ export class Connection implements Subscriber {
     // Pausing also delays the close that would follow the client's own.
     if (keepOpen) return this.transport.pause()
     this.transport.end()
-    const isUnread = this.#open && this.#blocks > 0 && !this.#parsing
-    if (isUnread && this.control.willDelaySeconds !== null)
-      this.disconnected = hadDisconnected(this, this.#reader, this.#isCut)
+    if (!this.#open || this.#parsing || this.control.willDelaySeconds === null) return
+    const input = this.#isCut ? 'ended' : this.#blocks > 0 ? 'paused' : 'flowing'
+    this.disconnected = hadDisconnected(this, this.#reader, input)
   }
 
   /** Stops reading until {@link unblock}: an answer must come first. */

@@ -5,13 +5,18 @@ import type { Connection } from './connection.ts'
 const LISTEN_MS = 1_000
 
 /**
- * Whether a client had disconnected before this node ended its connection, which it did not read then: its DISCONNECT lies
- * behind publishes that nobody takes any more, and withdraws its will all the same [MQTT-3.14.4-3].
+ * Whether the client had sent a DISCONNECT that was still unread when this node ended the connection. Such a DISCONNECT withdraws
+ * the will all the same [MQTT-3.14.4-3].
  *
- * @param reader what was read already
- * @param isCut nothing more comes
+ * @param reader the input that was read but not handled
+ * @param input `ended`: nothing more arrives. `paused`: much may wait in the kernel and in the client. `flowing`: only what arrived
+ * since the last poll is unread.
  */
-export function hadDisconnected(connection: Connection, reader: FrameReader, isCut: boolean): Promise<boolean> {
+export function hadDisconnected(
+  connection: Connection,
+  reader: FrameReader,
+  input: 'ended' | 'paused' | 'flowing',
+): Promise<boolean> {
   const { transport, front } = connection
   return new Promise((resolve) => {
     const done = (disconnected: boolean) => {
@@ -30,7 +35,10 @@ export function hadDisconnected(connection: Connection, reader: FrameReader, isC
     }
     transport.onClose = () => done(false)
     look()
-    if (isCut) done(false)
+    if (input === 'ended') done(false)
+    // The event loop polls its sockets between two deferred calls.
+    else if (input === 'flowing')
+      front.defer(() => front.defer(() => done(findDisconnect(connection, reader) ?? false)))
   })
 }
 
