@@ -1,3 +1,4 @@
+import type { Write } from '../engine/engine.ts'
 import type { Message, Persisted } from '../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { newcomerKey } from '../range/schema.ts'
@@ -47,7 +48,11 @@ export class NewcomerHost implements Hosted {
 
   advance(_nowMs: number, gathered: Gathered): void {
     if (this.#closed) return
-    const { persisted, messages, afterPersist } = this.group.take(gathered.raft)
+    const writes: Write[] = []
+    const { persisted, messages, afterPersist } = this.group.take(writes)
+    // The batch may erase this range's previous replica at its end, which must not erase the new term and vote.
+    if (gathered.last.length === 0) gathered.raft.push(...writes)
+    else gathered.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#options.send(message)
     if (persisted === null && (afterPersist.length === 0 || this.#landings === 0)) {
       for (const message of afterPersist) this.#options.send(message)

@@ -25,6 +25,10 @@ function commit(): string {
 const sums: Counts = {}
 let runs = 0
 
+test("a new replica's term survives the removal of its predecessor in the same write batch", async () => {
+  await expect(run(357_142)).resolves.toBeDefined()
+})
+
 test.each(seeds())('nothing that a store promises is broken, and a healed majority goes on, seed %i', async (seed) => {
   const counts = await run(seed)
   runs++
