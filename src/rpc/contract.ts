@@ -188,6 +188,8 @@ export interface Peers extends MetricSource {
   forget(node: HostId): void
   /** This node id was decommissioned: forgotten, and never let in again. */
   ban(node: HostId): void
+  /** The node's process was replaced. Drops what is queued for the old process, whose last incarnation is given. */
+  restarted(node: HostId, lastIncarnation: number): void
   /** A hint that the node may be reached again: waiting links try at once, open ones show that they are alive. */
   alive(node: HostId): void
 

@@ -68,6 +68,7 @@ function learn(peers: Peers, notice: UnderlayNotice): void {
       const address = rpcAddressOf(notice.host)
       if (state === 'left') return
       if (address !== null) peers.join({ node, address })
+      if (notice.type === 'restarted') peers.restarted(node, notice.previous.incarnation)
       if (state === 'alive') peers.alive(node)
       return
     }

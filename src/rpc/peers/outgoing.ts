@@ -68,6 +68,10 @@ export class OutgoingLink {
     return this.#outlet.write(TYPE.send, this.#head, channel.message, message)
   }
 
+  restarted(lastIncarnation: number): void {
+    this.#step({ type: 'restarted', lastIncarnation })
+  }
+
   hint(): void {
     this.#step({ type: 'hint' })
   }

@@ -120,6 +120,10 @@ export class LinkedPeers implements Peers {
     this.forget(node)
   }
 
+  restarted(node: HostId, lastIncarnation: number): void {
+    for (const link of this.#peers.get(node)?.links.values() ?? []) link.restarted(lastIncarnation)
+  }
+
   alive(node: HostId): void {
     for (const link of this.#peers.get(node)?.links.values() ?? []) link.hint()
   }

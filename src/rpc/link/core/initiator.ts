@@ -45,6 +45,8 @@ export type InitiatorInput =
   | { type: 'tick' }
   /** Somebody says that the peer may be reached, perhaps in a new life: no use in waiting any longer. */
   | { type: 'hint' }
+  /** The peer's process has ended and another has started. The old one used no incarnation above `lastIncarnation`. */
+  | { type: 'restarted'; lastIncarnation: number }
   /** What is held up on its way is not to arrive as if it were new. */
   | { type: 'lapse' }
   /** The peer is gone for good, or this node closes. */
@@ -157,6 +159,9 @@ export class Initiator {
         this.#failures = 0
         if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
         else if (this.#phase === 'open') this.#session.flow.doubt(this.#ready.writes, nowMs)
+        break
+      case 'restarted':
+        this.#restarted(input.lastIncarnation, nowMs)
         break
       case 'lapse':
         this.#lapse(nowMs)
@@ -337,6 +342,18 @@ export class Initiator {
     this.#lose(reason)
     this.#session = this.#newSession()
     this.#become('idle')
+  }
+
+  /**
+   * Ends a session with the peer's old process now. The next handshake would end it too, but would also drop the frames that are
+   * queued until then, which are meant for the new process.
+   */
+  #restarted(lastIncarnation: number, nowMs: number): void {
+    if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
+    if (this.#phase !== 'none') this.#hangUp(nowMs, 'waiting')
+    this.#lose('incarnation-gone')
+    this.#session = this.#newSession()
+    this.#peerIncarnation = null
   }
 
   #lose(reason: DiscardReason): void {
