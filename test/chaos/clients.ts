@@ -77,6 +77,8 @@ export interface Withdrawal {
   node: string | undefined
   sentMs: number
   closedMs: number
+  /** Whether the broker ended the connection for a reason of its own. Null: MQTT 3.1.1 does not show that. */
+  endedByBroker: boolean | null
 }
 
 /** Its session ends with its connection, and so does its life: each connection has a will, which the watcher is to get. */
@@ -87,7 +89,7 @@ export class Mortal extends Peer {
   readonly cancelled = new Set<string>()
   /** DISCONNECTs that were sent while faults may have been active. */
   readonly withdrawals: Withdrawal[] = []
-  #withdrawing: Omit<Withdrawal, 'closedMs'> | null = null
+  #withdrawing: Omit<Withdrawal, 'closedMs' | 'endedByBroker'> | null = null
   /** Ids of all wills. */
   readonly wills: string[] = []
 
@@ -136,7 +138,10 @@ export class Mortal extends Peer {
 
   /** Accepted once, and not said good-bye: the will is due. */
   protected override disconnected(): void {
-    if (this.#withdrawing !== null) this.withdrawals.push({ ...this.#withdrawing, closedMs: this.around.now() })
+    if (this.#withdrawing !== null) {
+      const endedByBroker = this.version === 5 ? this.disconnectedByBroker === this.connection : null
+      this.withdrawals.push({ ...this.#withdrawing, closedMs: this.around.now(), endedByBroker })
+    }
     this.#withdrawing = null
     if (this.#polite) return
     const nowMs = this.around.now()

@@ -60,17 +60,18 @@ test('a will that is due and does not come, comes twice, or comes although its c
 })
 
 test.each([
-  ['the broker closed promptly, while another node was down', 'n1', 1_020, 1],
-  ['its node was killed before the close', 'n2', 1_020, 0],
-  ['the broker waited for a quorum in vain', 'n1', 5_000, 0],
-])('a will after DISCONNECT, where %s', (_, node, closedMs, findings) => {
+  ['the broker closed promptly, while another node was down', 'n1', 1_020, false, 1],
+  ['the broker sent a DISCONNECT of its own', 'n1', 1_020, true, 0],
+  ['its node was killed before the close', 'n2', 1_020, false, 0],
+  ['the broker waited for a quorum in vain', 'n1', 5_000, false, 0],
+])('a will after DISCONNECT, where %s', (_, node, closedMs, endedByBroker, findings) => {
   const given = history()
   given.publishes.push(publish('mortal1-1', { outcome: 'unknown' }))
   given.deliveries.push(delivery('mortal1-1'))
   const logbook = new Logbook()
   logbook.begin({ kind: 'kill', nodes: [1] }, 1_010)
   const judge = new Judge(given, [], logbook)
-  judge.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs })
+  judge.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs, endedByBroker })
   expect(judge.round([], NOBODY)).toHaveLength(findings)
 })
 

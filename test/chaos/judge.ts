@@ -89,12 +89,17 @@ export class Judge {
     for (const id of ids) this.#cancelled.add(id)
   }
 
-  /** The broker closes a connection after a DISCONNECT once the will is withdrawn. A close by a dying node proves nothing. */
-  withdrawn({ id, node, sentMs, closedMs }: Withdrawal): void {
-    const nodeFailed = this.#logbook
-      .between(sentMs, closedMs)
-      .some(({ deed }) => 'nodes' in deed && deed.nodes.some((index) => nodeName(index) === node))
-    const certain = !nodeFailed && closedMs - sentMs < WITHDRAWAL_MS_MAX
+  /**
+   * The broker closes a connection after a DISCONNECT once the will is withdrawn. A close proves nothing if the node died, or if the
+   * broker ended the connection itself, as it does when its lease ends. For MQTT 3.1.1 any active fault may have caused that.
+   */
+  withdrawn({ id, node, sentMs, closedMs, endedByBroker }: Withdrawal): void {
+    const faults = this.#logbook.between(sentMs, closedMs)
+    const nodeFailed = faults.some(
+      ({ deed }) => 'nodes' in deed && deed.nodes.some((index) => nodeName(index) === node),
+    )
+    const interrupted = endedByBroker ?? this.#logbook.between(sentMs - WITHDRAWAL_MS_MAX, closedMs).length > 0
+    const certain = !nodeFailed && !interrupted && closedMs - sentMs < WITHDRAWAL_MS_MAX
     this.counts[certain ? 'withdrawnWills' : 'uncertainWithdrawals']++
     if (certain) this.#cancelled.add(id)
   }

@@ -64,6 +64,8 @@ export abstract class Peer {
   protected readonly transient: boolean
   /** Connections so far. */
   protected connection = 0
+  /** The last connection on which the broker sent a DISCONNECT. */
+  protected disconnectedByBroker = 0
   readonly #redialMsMax: number
   readonly #patienceMs: number
   /** Connections that were left open. */
@@ -232,6 +234,7 @@ export abstract class Peer {
   }
 
   #receive(packet: Packet): void {
+    if (packet.cmd === 'disconnect') this.disconnectedByBroker = this.connection
     if (packet.cmd === 'connack') this.#accept(packet)
     else if (packet.cmd !== 'disconnect' && packet.cmd !== 'pingresp') this.received(packet)
   }

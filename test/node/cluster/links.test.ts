@@ -30,6 +30,7 @@ function world(members: HostView[] = []) {
   const peers = {
     join: ({ node, address }) => told.push(`join ${node} ${address}`),
     alive: (node) => told.push(`alive ${node}`),
+    restarted: (node) => told.push(`restarted ${node}`),
     forget: (node) => told.push(`forget ${node}`),
     watchLinks: (watcher) => {
       link = watcher
@@ -62,7 +63,7 @@ test('news of hosts reach the links', () => {
   hear({ type: 'dead', host: host('a', 'dead'), by: id('b') })
   expect(told()).toEqual([])
   hear({ type: 'restarted', host: host('a', 'alive', '7000'), previous: host('a', 'dead') })
-  expect(told()).toEqual(['join a 10.0.0.1:7000', 'alive a'])
+  expect(told()).toEqual(['join a 10.0.0.1:7000', 'restarted a', 'alive a'])
   hear({ type: 'alive', host: host('a', 'alive', '7000'), previous: host('a', 'dead') })
   expect(told()).toEqual(['join a 10.0.0.1:7000', 'alive a'])
   hear({ type: 'left', host: host('a', 'left') })
