@@ -206,6 +206,8 @@ export interface Peers extends MetricSource {
   forget(node: HostId): void
   /** Removes a decommissioned peer and refuses all future links with its id. */
   ban(node: HostId): void
+  /** The node's process was replaced. Drops what is queued for the old process, whose last incarnation is given. */
+  restarted(node: HostId, lastIncarnation: number): void
   /** Hints that a peer may be reachable again. Waiting links reconnect immediately, and open links send a ping. */
   alive(node: HostId): void
 

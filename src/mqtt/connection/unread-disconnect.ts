@@ -8,16 +8,17 @@ import type { Connection } from './connection.ts'
 const LISTEN_MS = 1_000
 
 /**
- * Checks whether the client had already sent a DISCONNECT when the broker closed its connection with reads paused. That
- * DISCONNECT lies behind publishes that will not be processed, but it must still discard the will [MQTT-3.14.4-3].
+ * Whether the client had sent a DISCONNECT that was still unread when this node ended the connection. Such a DISCONNECT withdraws
+ * the will all the same [MQTT-3.14.4-3].
  *
- * @param reader holds the input that was received and not parsed
- * @param transportClosed true if no more input can arrive
+ * @param reader the input that was read but not handled
+ * @param input `ended`: nothing more arrives. `paused`: much may wait in the kernel and in the client. `flowing`: only what arrived
+ * since the last poll is unread.
  */
 export function hadDisconnected(
   connection: Connection,
   reader: FrameReader,
-  transportClosed: boolean,
+  input: 'ended' | 'paused' | 'flowing',
 ): Promise<boolean> {
   const { transport, front } = connection
   return new Promise((resolve) => {
@@ -37,7 +38,10 @@ export function hadDisconnected(
     }
     transport.onClose = () => done(false)
     scan()
-    if (transportClosed) done(false)
+    if (input === 'ended') done(false)
+    // The event loop polls its sockets between two deferred calls.
+    else if (input === 'flowing')
+      front.defer(() => front.defer(() => done(findDisconnect(connection, reader) ?? false)))
   })
 }
 

@@ -71,6 +71,10 @@ export class OutgoingLink {
     return this.#sender.write(TYPE.send, this.#head, channel.message, message)
   }
 
+  restarted(lastIncarnation: number): void {
+    this.#step({ type: 'restarted', lastIncarnation })
+  }
+
   hint(): void {
     this.#step({ type: 'hint' })
   }

@@ -97,7 +97,8 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     // A drained node has no clients or leaders, and accepts no new ones.
     const drained = await n2.run('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
-    expect(drained.stdout).toMatch(/^n1 is drained and can be stopped$/m)
+    // With two nodes, n1 is the only voter.
+    expect(drained.stdout).toMatch(/^n1 has no clients, but stopping it leaves cluster-1, .* without a quorum/m)
     await eventually(async () => moved().length === 6, 'six have left')
     const takes = async () => {
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }

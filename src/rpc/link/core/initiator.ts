@@ -45,6 +45,8 @@ export type InitiatorInput =
   | { type: 'tick' }
   /** The peer may be reachable again or may have restarted, so reconnect or ping without waiting. */
   | { type: 'hint' }
+  /** The peer's process has ended and another has started. The old one used no incarnation above `lastIncarnation`. */
+  | { type: 'restarted'; lastIncarnation: number }
   /** If the link is stalled, reset it so that the frames in flight are flagged as late. */
   | { type: 'lapse' }
   /** Ends the link, because the peer was removed or this node is closing. */
@@ -160,6 +162,9 @@ export class Initiator {
         this.#failures = 0
         if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
         else if (this.#phase === 'open') this.#session.flow.doubt(this.#ready.writes, nowMs)
+        break
+      case 'restarted':
+        this.#restarted(input.lastIncarnation, nowMs)
         break
       case 'lapse':
         this.#lapse(nowMs)
@@ -346,6 +351,18 @@ export class Initiator {
     this.#dropSession(reason)
     this.#session = this.#newSession()
     this.#setState('idle')
+  }
+
+  /**
+   * Ends a session with the peer's old process now. The next handshake would end it too, but would also drop the frames that are
+   * queued until then, which are meant for the new process.
+   */
+  #restarted(lastIncarnation: number, nowMs: number): void {
+    if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
+    if (this.#phase !== 'none') this.#hangUp(nowMs, 'waiting')
+    this.#dropSession('incarnation-gone')
+    this.#session = this.#newSession()
+    this.#peerIncarnation = null
   }
 
   #dropSession(reason: DiscardReason): void {
